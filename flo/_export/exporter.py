@@ -16,7 +16,7 @@ from flo._export.outbox import await_posts
 from flo._export.runs import run_document
 from flo._rpc.caller import Caller
 from flo._validation.names import encode_namespace, encode_prefix
-from flo.exceptions import ValidationError
+from flo.exceptions import UnavailableError, ValidationError
 from flo.wire.admin.export import unpack_rows
 from flo.wire.messages.export import (
     KNOWS_ALL,
@@ -30,9 +30,12 @@ from flo.wire.messages.export import (
     Row,
 )
 from flo.wire.messages.export_runs import BEFORE_FUNCTIONS
+from flo.wire.messages.run_ids import format_id
 
 _PAGES_BYTES = 16 << 20
 """Budget for the pages of all partitions. A page with a single large value may exceed it."""
+_READINGS_MAX = 100
+"""How often a large run may begin again, because it has continued as new."""
 
 _Order: TypeAlias = tuple[int, Row]
 
@@ -63,6 +66,7 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
     each run. A run that was removed before its last part was read is left out."""
     named: Row = ()
     parts: list[Row] = []
+    readings = 0
     async for row in rows:
         if named and row[:3] != named[:3]:
             yield to_document(named)
@@ -72,6 +76,13 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
         elif row[0] == Kind.SYSTEM:
             named = min(named or row, row)  # Of the cursors of a stream, the one that is behind.
         elif row[0] == Kind.RUN:
+            readings = readings + 1 if parts and parts[0][1:5] == row[1:5] else 1
+            if readings > _READINGS_MAX:
+                run = format_id(cast(bytes, row[4]))
+                raise UnavailableError(
+                    f"run {run} is too large to be read at once, and has continued as new during"
+                    f" each of {_READINGS_MAX} readings: export again after flo run pause {run}"
+                )
             parts = [row]
         else:
             parts.append(row)

@@ -154,12 +154,18 @@ def _scan_runs(txn: ReadTransaction, function: Function, first: int) -> Iterator
 def _scan_parts(
     txn: ReadTransaction, run: Run, after: bytes
 ) -> Iterator[tuple[bytes, int, Fields]]:
-    """Name, kind and fields of each part after the named one. Names rise."""
+    """Name, kind and fields of each part after the named one. Names rise.
+
+    They end with the run's time of creation. If that has changed, the run has continued as new, and
+    its parts begin again, since those of two rounds do not belong together.
+    """
     if after >= LAST_PART:
         return
+    created = run.created_ms.to_bytes(8, "big")
+    after = after.removesuffix(created) if after.endswith(created) else b""
     birth = rows.need(txn, run, rows.BIRTH)
     if not after:
-        yield b"\x00", int(Kind.RUN), _head(txn, run, birth)
+        yield b"\x00" + created, int(Kind.RUN), _head(txn, run, birth)
     for kind, prefix in _LISTS:
         rank = bytes((kind,))
         if rank < after[:1]:
@@ -167,7 +173,7 @@ def _scan_parts(
         start = after[1:] + b"\x00" if rank == after[:1] else b""
         for place, row in rows.scan(txn, run, prefix, start):
             more: Fields = (_pooled(txn, run, place, row),) if prefix == rows.STEP else ()
-            yield rank + place, kind, row + more
+            yield rank + place + created, kind, row + more
     yield LAST_PART, int(Kind.RUN_INPUT), birth[:1]
 
 

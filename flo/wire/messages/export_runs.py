@@ -13,6 +13,8 @@ the function, a number that orders the function's runs, and the run's id. They c
     RUN_STEP      the fields of `StoredStep`
     RUN_INPUT     input; it completes the run
 
+A run that continues as new between two pages begins again with `RUN`.
+
 A read returns these rows only after a place among them, so earlier clients never get one.
 """
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 import pytest
 
 from flo import FloError, Reason, ServerError, UnavailableError, ValidationError
+from flo._export import exporter
 from flo._export import outbox as _export_posts
 from flo._export.documents import to_rows
 from flo.wire import KvIncr, Refusal
@@ -142,6 +143,42 @@ async def test_a_large_run_may_change_between_its_pages(runs, other, is_removed)
     else:
         assert other.take()[0].step_count == 5
         assert other.ask(wire.RunGet(NS, run, 3)).steps[0].output == b"now"
+
+
+def next_round(runs, run, data):
+    """Continues a `large_run` as new, with other large steps."""
+    runs.send(run, b"go", b"")
+    runs.report(runs.take()[0], Next.CONTINUE, output=data)
+    (task,) = runs.take()
+    for number in range(1, 4):
+        runs.report(task, Next.GO_ON, number, steps=(done(data, bytes(1 << 20)),))
+    runs.report(task, number=4, steps=(receive(b"go"),))
+
+
+async def test_a_large_run_that_continues_between_its_pages_is_read_again(runs):
+    run, changed = large_run(runs), []
+
+    def change(body):
+        if body.after[:1] == (Kind.RUN,) and not changed:
+            changed.append(next_round(runs, run, b"second"))
+        return body
+
+    _, found = await exported(runs, change)
+    assert [found["input"], *[step["id"] for step in found["steps"][:3]]] == ["second"] * 4
+    assert found == (await exported(runs))[1]
+
+
+async def test_an_export_names_a_run_that_continues_during_every_reading(runs, monkeypatch):
+    monkeypatch.setattr(exporter, "_READINGS_MAX", 2)
+    run = large_run(runs)
+
+    def change(body):
+        if body.after[:1] == (Kind.RUN,):
+            next_round(runs, run, b"again")
+        return body
+
+    with pytest.raises(UnavailableError, match=f"flo run pause {format_id(run)}"):
+        await exported(runs, change)
 
 
 async def test_an_interrupted_import_shows_no_half_run_and_repeats_none(runs, other):
