@@ -168,3 +168,28 @@ def test_a_blocked_run_shows_its_reason(sdk, api):
         assert found["blocked"].endswith("KeyError: 'setting'")
         assert found["why"][0] == f"It is blocked: {found['blocked']}"
         until_sync(lambda: ok(api.get("/v1/runs"))["runs"][0]["blocked"])
+
+
+def test_a_stored_step_is_accepted(sdk, api):
+    app, charged = App(edition=2), []
+
+    def charge(what: str) -> str:
+        charged.append(what)
+        return what
+
+    @app.function
+    async def order(ctx: Context) -> str:
+        paid = await ctx.step(charge, "fee" if charged else "goods")
+        await ctx.sleep(0)
+        return paid
+
+    with ThreadPoolExecutor() as threads, sdk.new_worker(app) as worker:
+        threads.submit(worker.start)
+        run = sdk.start(order).id
+        assert "other arguments" in until_sync(lambda: ok(api.get(f"/v1/runs/{run}"))["blocked"])
+        refused(api.post(f"/v1/runs/{run}/steps/1/accept"), 400)
+        answer = ok(api.post(f"/v1/runs/{run}/steps/0/accept", params={"reason": "meant so"}))
+        assert answer == {"id": run, "accepted": 0}
+        assert (shown(api, run, "completed")["output"], charged) == ('"goods"', ["goods"])
+    entries = ok(api.get(f"/v1/runs/{run}/history"))["entries"]
+    assert "meant so" in [each["reason"] for each in entries]

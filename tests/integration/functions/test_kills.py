@@ -71,3 +71,13 @@ async def test_a_job_that_kills_its_workers_ends_no_other(node, client, tmp_path
     assert "did not renew its lease" in failure.error
     assert ends == [None] * 7
     assert [(await run.status()).attempt for run in runs] == [3] * 8
+
+
+async def test_with_edition_2_such_a_job_ends_long_before_its_attempts_do(node, client, tmp_path):
+    runs = [await client.start(doomed_worker.patient_job, at == 3) for at in range(8)]
+    ends = await outlive_workers(node, runs, "edition_2", tmp_path)
+    failure, guilty = ends.pop(3), runs.pop(3)
+    assert ends == [None] * 7
+    assert "did not renew its lease" in failure.error
+    status = await guilty.status()
+    assert (status.state, status.attempt) == ("timed_out", 3)

@@ -14,6 +14,7 @@ from flo.cli import main
 from flo.functions._runtime import checking, replay
 from flo.functions._store.step_marks import Marks
 from tests.support.deploys import serve_ready
+from tests.support.waiting import until
 
 done = []
 jobs = App("shop", edition=2)
@@ -146,6 +147,56 @@ async def test_an_operation_before_its_like_blocks_until_the_code_is_back(client
         await play(old)
         assert (await run.status()).state == "completed"
         assert (done, await client.kv.get("early")) == ([], None)
+
+
+@pytest.mark.parametrize(
+    ("edit", "said", "after_accept"),
+    [
+        ("argument", "with other arguments", []),
+        ("insert", "the new step step:notify#1", ["notify"]),
+        ("delete", "leaves it out", []),
+    ],
+)
+async def test_a_blocking_function_is_blocked_too(client, edit, said, after_accept):
+    inside = []
+
+    def function_with(edit):
+        @App("shop", edition=2).function
+        def order(ctx: flo.sync.Context) -> None:
+            inside.append(None)
+            try:
+                ctx.compensate(charge, "refund")
+                if edit == "insert":
+                    ctx.step(notify)
+                if edit != "delete":
+                    ctx.step(charge, "fee" if edit == "argument" else "goods")
+                ctx.receive("go")
+            except Exception:
+                ctx.step(charge, "handler")
+            finally:
+                inside.pop()
+
+        return order
+
+    old, new = function_with(""), function_with(edit)
+    runs = [await client.start(old) for _ in range(2)]
+    await serve_ready(client, old)
+    done.clear()
+    for run in runs:
+        await run.send("go")
+    await serve_ready(client, new)
+    for run in runs:
+        reason = await reason_of(run)
+        assert said in reason
+        assert reason.endswith(f"flo run accept {run.id} 1")
+    await until(lambda: not inside)
+    assert done == []
+    await runs[0].accept(1)
+    await serve_ready(client, new)
+    await runs[1].resume()
+    await serve_ready(client, old)
+    assert [(await run.status()).state for run in runs] == ["completed"] * 2
+    assert done == after_accept
 
 
 async def test_no_branch_begins_before_all_are_compared(begun, play):
