@@ -3,7 +3,7 @@
 import asyncio
 
 from cluster.testing import EmbeddedCluster
-from tests.integration.functions.test_owners import SECOND, becomes, release, serving
+from tests.integration.functions.versions import SECOND, becomes, release, serving
 
 OLD_WORKER = """
 import asyncio, sys

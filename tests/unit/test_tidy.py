@@ -12,7 +12,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("flo", "cluster", "bench")
-FUNCTION_LINES_MAX = 60
+FUNCTION_LINES_MAX = 55
 PARAMETERS_MAX = 5
 OFFICIAL = {"group_claim"}
 """Their parameters are those of the official client."""
@@ -62,12 +62,21 @@ def imported(tree: ast.Module) -> set[str]:
     return names
 
 
+def lines_of_code(function) -> int:
+    """Without the signature and the docstrings, which no split would shorten."""
+    texts = [
+        each for each in function.body if isinstance(getattr(each, "value", None), ast.Constant)
+    ]
+    documented = sum(each.end_lineno - each.lineno + 1 for each in texts if type(each) is ast.Expr)
+    return function.end_lineno - function.body[0].lineno + 1 - documented
+
+
 def test_functions_are_not_too_long() -> None:
     long = [
         f"{path.relative_to(ROOT)}:{function.lineno} {function.name}"
         for path, tree in trees()
         for function in functions(tree)
-        if (function.end_lineno or 0) - function.lineno >= FUNCTION_LINES_MAX
+        if lines_of_code(function) >= FUNCTION_LINES_MAX
     ]
     assert not long
 

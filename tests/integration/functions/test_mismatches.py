@@ -9,20 +9,15 @@ from click.testing import CliRunner
 
 import flo.sync
 import flo.testing
-from flo import App, Context, StepError, ValidationError
+from flo import App, StepError, ValidationError
 from flo.cli import main
 from flo.functions._runtime import checking, replay
 from flo.functions._store.step_marks import Marks
+from tests.integration.functions.edited_orders import app_of, charge, done, fee_and_goods, goods
 from tests.support.deploys import serve_ready
 from tests.support.waiting import until
 
-done = []
 jobs = App("shop", edition=2)
-
-
-async def charge(what: str) -> str:
-    done.append(what)
-    return what
 
 
 async def notify() -> None:
@@ -39,18 +34,6 @@ async def job(what: str) -> str:
 @pytest.fixture(autouse=True)
 def _forget():
     done.clear()
-
-
-def app_of(code, edition=2, **options):
-    """Its function does `code`, and then waits for a message."""
-    app = App("shop", edition=edition)
-
-    @app.function(**options)
-    async def order(ctx: Context) -> None:
-        await code(ctx)
-        await ctx.receive("go")
-
-    return app
 
 
 @pytest.fixture
@@ -85,15 +68,6 @@ async def reason_of(run):
     details = await run.details()
     assert (details.status.state, details.status.failures) == ("delayed", 0)
     return details.status.blocked
-
-
-async def goods(ctx):
-    await ctx.step(charge, "goods")
-
-
-async def fee_and_goods(ctx):
-    await ctx.step(charge, "fee")
-    await goods(ctx)
 
 
 async def notified(ctx):
@@ -390,7 +364,7 @@ async def test_the_check_reads_inputs_and_versions_and_runs_no_job(node, client)
 
 
 SHOP = """
-from tests.integration.functions.test_mismatches import app_of, fee_and_goods, goods
+from tests.integration.functions.edited_orders import app_of, fee_and_goods, goods
 print("imported")
 old, new = app_of(goods), app_of(fee_and_goods)
 """

@@ -1,13 +1,13 @@
 """With edition 2: undos after a cancel or a timeout, priorities of children, continuing as new."""
 
 import asyncio
-import threading
 
 import pytest
 
 import flo.testing
-from flo import App, Context, KVIncrOptions, NonRetryableError, RunFailedError, ValidationError
+from flo import App, Context, KVIncrOptions, RunFailedError, ValidationError
 from flo.functions import blocking
+from tests.integration.functions.hotel import Hotel
 from tests.integration.functions.kit import PATIENCE_S, in_state, seen
 from tests.support.deploys import serve_ready
 from tests.support.waiting import until
@@ -22,27 +22,6 @@ async def end_of(run):
     with pytest.raises(RunFailedError) as raised:
         await run.result(PATIENCE_S)
     return (await run.status()).state, raised.value.error
-
-
-class Hotel:
-    def __init__(self):
-        self.log = []
-        self.may_answer = threading.Event()
-
-    def book(self, room: str) -> str:
-        self.log.append(f"+{room}")
-        self.may_answer.wait(PATIENCE_S)
-        return room
-
-    async def unbook(self, room: str) -> None:
-        self.log.append(f"-{room}")
-
-    async def trip(self, ctx: Context, room: str) -> None:
-        if room == "sold out":
-            await ctx.receive("fail", timeout=60, default=None)
-            raise NonRetryableError(room)
-        ctx.compensate(self.unbook, room)
-        await ctx.receive("paid")
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import pytest
 
 from flo import App, Context
 from flo.functions._store import leases
+from tests.integration.functions.hotel import Hotel
 from tests.integration.functions.kit import PATIENCE_S, error_of
-from tests.integration.functions.test_stops import Hotel
 from tests.support.shop import reason_of, shop, waiting, waits_for
 from tests.support.waiting import until
 
