@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from typing import Final
 
 _MESSAGE_CHARS_MAX: Final = 1000
 _PLACE: Final = re.compile(r"\(while (?:applying entry (\d+)|storing entries \d+ to \d+)\)$")
 
 
-class Failure(NamedTuple):
+class Failure:
     """An exception that one of the entries `first` to `last` has caused. They are several if it
     came later, when the changes of these entries were turned into rows."""
 
-    error: Exception
-    first: int
-    last: int
+    # No NamedTuple: compiled, one with a field of the type Exception fails at import.
+    def __init__(self, error: Exception, first: int, last: int) -> None:
+        self.error = error
+        self.first = first
+        self.last = last
 
     @property
     def reason(self) -> str:
