@@ -15,6 +15,7 @@ from cluster.peers.packing import array_header, unpack_messages
 from cluster.upkeep.reports import REPORT, Reports
 from flo.wire.messages.core import Done
 from flo.wire.status import Ran, Reason, Refusal
+from tests.support.builds import interpreted_only
 from tests.unit.node.kit import ManualClock
 
 GIB = 1 << 30
@@ -137,6 +138,7 @@ def test_names_become_short_readable_text() -> None:
     assert len(text_of(bytes(4096))) < 256
 
 
+@interpreted_only("it stands in for a partition")
 @pytest.mark.parametrize(
     ("is_copying", "every_s", "series"), [(True, 100, [3]), (False, 20, [3]), (False, 40, [])]
 )

@@ -18,6 +18,7 @@ from cluster.routing.messages import (
 from flo.wire.messages.core import CallContext, Counter, KvGet, KvIncr, KvPut, Stored, Value
 from flo.wire.messages.queue import DELIVERY_CONSUME, QueueConfigure, QueueDequeue
 from flo.wire.status import Ran, Reason
+from tests.support.builds import interpreted_only
 from tests.support.memory_files import Crash
 from tests.unit.node.kit import Calls
 from tests.unit.node.relay_kit import NS, Net, Q, payloads
@@ -227,6 +228,7 @@ def test_a_node_that_stands_still_for_a_slow_sync_is_no_cut_link(node, delay_s):
     assert not [kind for kind, _ in net.kinds if kind == RELAY]
 
 
+@interpreted_only("it replaces a method of the routes")
 @pytest.mark.parametrize("old", [1, 2], ids=["leader", "peer"])
 def test_an_earlier_release_gets_no_relayed_call(old):
     net = Net(old=(old,))

@@ -262,7 +262,7 @@ def test_busy_processor_does_not_make_a_disk_slow() -> None:
     assert not policy.in_thread
 
 
-@pytest.mark.parametrize("fast", [0, 1, SyncPolicy.WINDOW - 3])
+@pytest.mark.parametrize("fast", [0, 1, SyncPolicy().WINDOW - 3])
 def test_disk_that_turns_slow_blocks_the_loop_once(fast: int) -> None:
     policy = SyncPolicy()
     for _ in range(fast):
