@@ -50,7 +50,7 @@ OTHER_COMMANDS = {
     "projection": "cancel delete pause rebuild resume",
     "queue": "ack configure delete dequeue enqueue nack purge touch",
     "queue dlq": "purge requeue",
-    "run": "cancel patch pause resume retry send start",
+    "run": "accept cancel patch pause resume retry send start",
     "schedule": "delete pause resume run",
     "secret": "delete set",
     "stream": "alter append create delete trim",

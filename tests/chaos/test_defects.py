@@ -47,6 +47,7 @@ def depose(cluster):
 
 def elect_again(cluster):
     depose(cluster)
+    cluster.tick()  # A replica campaigns only when its term is synced.
     cluster.tick(10)
     assert leader(cluster).group.is_ready
 

@@ -12,7 +12,7 @@ from tests.simulation.member_run import MemberRun, SwingRun
 from tests.simulation.plan import SIZES_OF_MEMBERS, from_text, plan_of, to_text
 from tests.support.builds import interpreted_only
 
-FIXED = ((0, 1), (1, 5), (2, 3), (3, 1), (4, 5), (5, 3))
+FIXED = ((0, 1), (1, 5), (2, 3), (3, 1), (4, 5), (5, 3), (6, 5))
 """Seeds and sizes."""
 ABLATION_SEEDS = 40
 AT_LEAST = {

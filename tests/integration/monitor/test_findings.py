@@ -371,8 +371,9 @@ async def test_copy_stalled(
 async def test_copy_restarting(
     three: Watched, fault: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def discard(_compaction: object, number: int, _incoming: object) -> None:
-        three.running[3].partitions[number].transfer.received_in_vain()
+    def discard(compaction, number: int, incoming) -> None:
+        incoming.discard()
+        compaction._partitions[number].transfer.received_in_vain()
 
     await three.stop(3)
     await write(three, 3 * LOG_BYTES_MAX // VALUE_BYTES)
