@@ -56,7 +56,7 @@ OTHER_COMMANDS = {
     "stream": "alter append create delete trim",
     "stream group": "ack claim configure create delete join leave nack read touch",
     "stream group dlq": "purge requeue",
-    "worker": "drain start",
+    "worker": "check drain start",
     "workflow": "cancel create disable enable signal start sync",
 }
 """They write, or start processes."""
