@@ -64,7 +64,8 @@ def backup_group() -> None:
 def create(settings: Settings, directory: Path, keep: int | None, expect_every: int | None) -> None:
     """Add a complete backup to DIR.
 
-    The cluster stays in use; writes are held back twice, for at most 150 ms. After an interruption,
+    The cluster stays in use; writes are held back twice, for 150 ms plus two round trips at most.
+    After an interruption,
     the same command resumes the backup.
 
     \b
