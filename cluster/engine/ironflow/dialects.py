@@ -1,0 +1,58 @@
+"""What differs between Ironflow's clients: a field for each difference, and a row for each client.
+
+A request names its runtime at most, so it gets the row of that client's latest version. Only a
+worker's registration has a version. Every engine reads that in the list of workers.
+"""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+
+@dataclass(frozen=True)
+class Dialect:
+    """The defaults are those of `STANDARD`."""
+
+    name: str
+
+    # Workers
+    reads_failed_steps: bool = True
+    """Otherwise a worker takes every step that its job lists for a success."""
+    takes_job_lists: bool = True
+    """Otherwise a poll is answered with one bare job."""
+    sends_tokens: bool = True
+    """Otherwise a worker does not acknowledge a job, and its reports name only the job's id."""
+
+
+STANDARD = Dialect("ironflow-py, the Go SDK and unknown clients")
+BROWSER = Dialect("@ironflow/browser")
+NODE = Dialect("@ironflow/node", reads_failed_steps=False)
+NODE_0_23 = replace(
+    NODE, name="@ironflow/node up to 0.23", takes_job_lists=False, sends_tokens=False
+)
+
+_AGENTS = (
+    # The fetch of Node, of Node 18, of Bun and of Deno, and connect-node.
+    (re.compile(r"(node|undici|bun|deno|connect-es)\b", re.IGNORECASE), NODE),
+    (re.compile(r"Mozilla/"), BROWSER),
+)
+_NODE_BEFORE = (((0, 24), NODE_0_23),)
+"""Each row with the first version that it does not cover, oldest first."""
+_VERSION = re.compile(r"v?([0-9]{1,9})\.([0-9]{1,9})")
+
+
+def of_request(headers: Mapping[str, str]) -> Dialect:
+    """The names of the headers are in lower case."""
+    agent = headers.get("user-agent", "")
+    return next((row for pattern, row in _AGENTS if pattern.match(agent)), STANDARD)
+
+
+def of_worker(version: object) -> Dialect:
+    """`version` is that field of a registration: `{"sdk": "0.29.0", "runtime": "node-v22.0.0"}`."""
+    if not isinstance(version, dict) or not str(version.get("runtime")).startswith("node"):
+        return STANDARD
+    found = _VERSION.match(str(version.get("sdk")))
+    if found is None:
+        return NODE
+    number = int(found[1]), int(found[2])
+    return next((row for end, row in _NODE_BEFORE if number < end), NODE)
