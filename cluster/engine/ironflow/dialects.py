@@ -23,10 +23,14 @@ class Dialect:
     sends_tokens: bool = True
     """Otherwise a worker does not acknowledge a job, and its reports name only the job's id."""
 
+    # Replies
+    reads_twins: bool = True
+    """Otherwise it looks for a payload that is no object in `x`, and not in `xValue`."""
+
 
 STANDARD = Dialect("ironflow-py, the Go SDK and unknown clients")
-BROWSER = Dialect("@ironflow/browser")
-NODE = Dialect("@ironflow/node", reads_failed_steps=False)
+BROWSER = Dialect("@ironflow/browser", reads_twins=False)
+NODE = Dialect("@ironflow/node", reads_twins=False, reads_failed_steps=False)
 NODE_0_23 = replace(
     NODE, name="@ironflow/node up to 0.23", takes_job_lists=False, sends_tokens=False
 )
@@ -45,6 +49,12 @@ def of_request(headers: Mapping[str, str]) -> Dialect:
     """The names of the headers are in lower case."""
     agent = headers.get("user-agent", "")
     return next((row for pattern, row in _AGENTS if pattern.match(agent)), STANDARD)
+
+
+def of_reader(headers: Mapping[str, str]) -> Dialect:
+    """For the JSON of a reply. A generated client of Connect names the protocol's version, and
+    refuses what its messages do not allow, also inside the JavaScript SDK."""
+    return STANDARD if "connect-protocol-version" in headers else of_request(headers)
 
 
 def of_worker(version: object) -> Dialect:

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Mapping
 from typing import NamedTuple
 
-from cluster.engine.ironflow import values
+from cluster.engine.ironflow import dialects, values
 from cluster.engine.ironflow.calls import ApiError, Message, invalid
 from cluster.engine.ironflow.errors import too_large
 from cluster.engine.ironflow.http import json_codec as json_form
@@ -21,6 +21,7 @@ _HEAD_BYTES = 5
 class Codec(NamedTuple):
     method: str
     content_type: str
+    dialect: dialects.Dialect
 
     def decode(self, body: bytes) -> Message:
         """Raises ApiError."""
@@ -31,7 +32,8 @@ class Codec(NamedTuple):
     def encode(self, reply: Message) -> bytes:
         shape = METHODS[self.method][1]
         if self.content_type.endswith("json"):
-            return json_form.encode(shape, reply, json_form.skew_of(self.method))
+            skew = json_form.skew_of(self.method, reads_twins=self.dialect.reads_twins)
+            return json_form.encode(shape, reply, skew)
         return binary_form.encode(shape, reply)
 
 
@@ -45,7 +47,7 @@ def codec_of(method: str, headers: Mapping[str, str], accepted: tuple[str, str])
     if given not in accepted:
         message = f"{method} takes the content type {' or '.join(accepted)}, not {given!r:.80}"
         raise ApiError("invalid_argument", message, status=415)
-    return Codec(method, given)
+    return Codec(method, given, dialects.of_reader(headers))
 
 
 def timeout_s(headers: Mapping[str, str]) -> float | None:

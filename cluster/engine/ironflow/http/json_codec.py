@@ -1,12 +1,11 @@
 """Messages of Connect as JSON, with the spellings that the SDKs use beside the standard ones."""
 
 import binascii
-import enum
 import re
 from base64 import b64decode, b64encode
 from contextlib import suppress
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from cluster.engine.ironflow import values
 from cluster.engine.ironflow.calls import ApiError, Message, invalid
@@ -35,22 +34,29 @@ _EXPECTED = {
 }
 
 
-class Skew(enum.Enum):
+class Skew(NamedTuple):
     """What JavaScript's SDK expects of a reply beside the standard."""
 
-    NONE, SHORT_ENUMS, JSON_AS_TEXT, SNAKE_CASE = range(4)
+    short_enums: bool = False
+    json_as_text: bool = False
+    snake_case: bool = False
+    plain_payloads: bool = False
+    """What is no object is in the payload's own field as well as in its twin."""
 
 
+_STANDARD = Skew()
 _SKEWS = {
-    "IronflowService/TriggerSync": Skew.SHORT_ENUMS,
-    "IronflowService/GetPausedState": Skew.JSON_AS_TEXT,
-    "IronflowService/InjectStepOutput": Skew.JSON_AS_TEXT,
-    "WebhookService": Skew.SNAKE_CASE,
+    "IronflowService/TriggerSync": Skew(short_enums=True),
+    "IronflowService/GetPausedState": Skew(json_as_text=True),
+    "IronflowService/InjectStepOutput": Skew(json_as_text=True),
+    "WebhookService": Skew(snake_case=True),
 }
 
 
-def skew_of(method: str) -> Skew:
-    return _SKEWS.get(method) or _SKEWS.get(method.partition("/")[0], Skew.NONE)
+@cache
+def skew_of(method: str, *, reads_twins: bool = True) -> Skew:
+    skew = _SKEWS.get(method) or _SKEWS.get(method.partition("/")[0], _STANDARD)
+    return skew._replace(plain_payloads=not reads_twins)
 
 
 def decode(shape: str, body: bytes) -> Message:
@@ -58,7 +64,7 @@ def decode(shape: str, body: bytes) -> Message:
     return _read(shape, values.load_object(body))
 
 
-def encode(shape: str, message: Message, skew: Skew = Skew.NONE) -> bytes:
+def encode(shape: str, message: Message, skew: Skew = _STANDARD) -> bytes:
     return values.dump(_written(shape, message, skew))
 
 
@@ -173,7 +179,7 @@ def _wrong(field: Field, expected: str, given: object) -> ApiError:
 
 def _written(shape: str, message: Message, skew: Skew) -> dict[str, object]:
     written: dict[str, object] = {}
-    fields, spelled = fields_of(shape), str if skew is Skew.SNAKE_CASE else camel
+    fields, spelled = fields_of(shape), str if skew.snake_case else camel
     for name, value in message.items():
         field = fields.get(name)
         if value is None or field is None:
@@ -182,6 +188,8 @@ def _written(shape: str, message: Message, skew: Skew) -> dict[str, object]:
             written[spelled(name)] = [_text(field.kind, each, skew) for each in value]
         elif field.twin and not isinstance(value, dict):
             written[spelled(f"{name}_value")] = value
+            if skew.plain_payloads:
+                written[spelled(name)] = value
         else:
             written[spelled(name)] = _text(field.kind, value, skew)
     return written
@@ -194,10 +202,10 @@ def _text(kind: str, value: Any, skew: Skew) -> object:  # noqa: ANN401
         return clamped(kind, value) if kind == "i32" else str(clamped(kind, value))
     if kind in MESSAGES:
         return _written(kind, value, skew)
-    if kind in ENUMS and skew is not Skew.SHORT_ENUMS:
+    if kind in ENUMS and not skew.short_enums:
         return ENUMS[kind].prefix + value.upper()
     if kind == "json":
-        return (value if skew is Skew.JSON_AS_TEXT else b64encode(value)).decode(errors="replace")
+        return (value if skew.json_as_text else b64encode(value)).decode(errors="replace")
     if kind == "span":
         return f"{value / 1000:.3f}s"
     if kind == "mask":
