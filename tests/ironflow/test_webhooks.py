@@ -285,7 +285,8 @@ def test_a_captured_post_is_tried(rpc, http):
 @pytest.mark.parametrize(
     ("fields", "cause"),
     [
-        ({"name": ""}, "a name"),
+        ({"name": ""}, "a name; @ironflow/node sends one from version 0.29"),
+        ({"name": " "}, "a name of 1 to"),
         ({"event_prefix": ""}, "event_prefix"),
         ({"event_prefix": "a b"}, "no spaces"),
         ({"schema_version": -1}, "schema_version"),

@@ -21,6 +21,8 @@ def created(request: Message, now_ms: int) -> Source:
     prefix = request.get("event_prefix", "")
     if not prefix.strip(".") or len(prefix.encode()) > PREFIX_BYTES_MAX:
         raise invalid(f'give an event_prefix of 1 to {PREFIX_BYTES_MAX} bytes, such as "stripe"')
+    if not request.get("name"):
+        raise invalid("give the source a name; @ironflow/node sends one from version 0.29 on")
     return updated(request, Source(token_hex(16), event_name(prefix), now_ms, now_ms))
 
 
