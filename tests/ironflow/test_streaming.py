@@ -5,9 +5,8 @@ import gzip
 import json
 import os
 import signal
-from contextlib import asynccontextmanager
+from functools import partial
 
-import pyqwest
 import pytest
 from ironflow.rpc import v1
 from ironflow.worker import StreamingWorker, function
@@ -28,6 +27,7 @@ from flo.functions._store.topics import TOPICS
 from tests.integration.kit import PATIENCE_S, eventually
 from tests.ironflow import kit, test_steps
 from tests.ironflow.kit import Official, Poller, call
+from tests.ironflow.streaming_kit import open_stream
 from tests.support.processes import children_of
 from tests.support.waiting import until
 
@@ -58,66 +58,10 @@ async def test_steps_are_as_with_a_polling_worker(sdk, scenario, arguments):
     await scenario(sdk, *arguments)
 
 
-class Stream:
-    def __init__(self):
-        self.outbox, self.inbox = asyncio.Queue(), asyncio.Queue()
-
-    def send(self, kind, job=None, **fields):
-        fence = {name: job[name] for name in ("jobId", "executionSeq", "leaseToken") if job}
-        self.outbox.put_nowait(frame(json.dumps({kind: fence | fields}).encode()))
-
-    def step(self, job, name, output=None):
-        self.send("stepCompleted", job, stepId=f"{job['runId']}:{name}:0", output=output)
-
-    async def get(self, kind):
-        async with asyncio.timeout(PATIENCE_S):
-            message = await self.inbox.get()
-        assert kind in message, message
-        return message[kind]
-
-    async def job(self):
-        self.send("jobAck", job := await self.get("job"))
-        return job
-
-    async def requests(self):
-        while data := await self.outbox.get():
-            yield data
-
-    async def listen(self, answer):
-        data = b""
-        async for part in answer.content:
-            data += bytes(part)
-            while len(data) >= (end := 5 + int.from_bytes(data[1:5])):
-                message, data = json.loads(data[5:end]), data[end:]
-                self.inbox.put_nowait(message or {"end": True})
-
-
 @pytest.fixture
 def connect(url, env, http):
     call(http, "RegisterFunction", id="f", triggers=GO)
-    headers = {"content-type": "application/connect+json", "x-ironflow-environment": env}
-
-    @asynccontextmanager
-    async def connected(name="w", **fields):
-        stream = Stream()
-        if name:
-            stream.send("register", workerId=name, functionIds=["f"], **fields)
-        async with (
-            pyqwest.HTTPTransport(http_version=pyqwest.HTTPVersion.HTTP2) as transport,
-            pyqwest.Client(transport).stream(
-                "POST", f"{url}/ironflow.v1.WorkerService/Connect", headers, stream.requests()
-            ) as answer,
-        ):
-            listening = asyncio.create_task(stream.listen(answer))
-            try:
-                if name:
-                    assert (await stream.get("registered"))["workerId"] == name
-                yield stream
-            finally:
-                listening.cancel()
-                await asyncio.wait([listening])
-
-    return connected
+    return partial(open_stream, url, env)
 
 
 async def stored(sdk, run, *names):

@@ -22,6 +22,13 @@ class Dialect:
     """Otherwise a poll is answered with one bare job."""
     sends_tokens: bool = True
     """Otherwise a worker does not acknowledge a job, and its reports name only the job's id."""
+    streams_steps: bool = True
+    """Otherwise a streaming worker sends steps only with a final failure, and silently drops a job
+    that sleeps, waits or invokes."""
+    streams_plain_values: bool = True
+    """Otherwise a streaming worker reads only objects as an event's data or a step's output."""
+    streams_with_projections: bool = True
+    """Otherwise a streaming worker ignores its projections."""
 
     # Replies
     reads_twins: bool = True
@@ -30,7 +37,14 @@ class Dialect:
 
 STANDARD = Dialect("ironflow-py, the Go SDK and unknown clients")
 BROWSER = Dialect("@ironflow/browser", reads_twins=False)
-NODE = Dialect("@ironflow/node", reads_twins=False, reads_failed_steps=False)
+NODE = Dialect(
+    "@ironflow/node",
+    reads_twins=False,
+    reads_failed_steps=False,
+    streams_steps=False,
+    streams_plain_values=False,
+    streams_with_projections=False,
+)
 NODE_0_23 = replace(
     NODE, name="@ironflow/node up to 0.23", takes_job_lists=False, sends_tokens=False
 )

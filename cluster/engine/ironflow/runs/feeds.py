@@ -7,6 +7,7 @@ from contextlib import suppress
 from itertools import pairwise
 
 from cluster.engine.ironflow.calls import Message, Site
+from cluster.engine.ironflow.dialects import STANDARD, Dialect
 from cluster.engine.ironflow.runs.definitions import TAKE_LEASE_MS
 from cluster.engine.ironflow.runs.job_tokens import Job
 from cluster.engine.ironflow.runs.jobs import job_of
@@ -45,11 +46,15 @@ class Feed:
         self._beats = deque[float](maxlen=3)
         self._is_releasing = False
         self._is_closed = False
+        self.dialect = STANDARD
         self.lease_ms = LEASE_MS_MAX
         self.confirmed_at = -float("inf")
         """When the worker's registration was last read."""
 
-    def serve(self, functions: tuple[bytes, ...], labels: tuple[bytes, ...]) -> None:
+    def serve(
+        self, functions: tuple[bytes, ...], labels: tuple[bytes, ...], dialect: Dialect
+    ) -> None:
+        self.dialect = dialect
         self._served, self._labels, self.confirmed_at = {}, labels, self._loop.time()
         for name in functions:
             self._served.setdefault(self._partition(self._gateway.home(name)), []).append(
@@ -117,7 +122,7 @@ class Feed:
     async def _jobs(self, count: int) -> list[Message]:
         tasks = [self._ready.popleft()[1] for _ in range(min(count, len(self._ready)))]
         try:
-            jobs = [await job_of(self._gateway, each, self.worker) for each in tasks]
+            jobs = [await job_of(self._gateway, each, self.worker, self.dialect) for each in tasks]
         except BaseException:
             self._site.spawn(self._release(tasks))
             raise

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from cluster.engine.ironflow.calls import ApiError, invalid
 from flo.wire.messages.run_ids import format_id, parse_id
 
-_JOB = re.compile(r"(r[0-9a-v]{26})\.([1-9][0-9]{0,18})\.([1-9][0-9]{0,10})")
+_JOB = re.compile(r"(r[0-9a-v]{26})\.([1-9][0-9]{0,18})\.([1-9][0-9]{0,10})(?:-[.0-9a-z]{1,21})?")
 _TOKEN = re.compile(r"([1-9][0-9]{0,8})\.([0-9]{1,5})\.(retry|fail|pause)")
 
 
@@ -43,6 +43,11 @@ class Ticket(NamedTuple):
     def token(self) -> str:
         return f"{self.attempt}.{self.base}.{self.fate}"
 
+    @property
+    def job_id_with_token(self) -> str:
+        """For a worker that sends back nothing but the id."""
+        return f"{self.job_id}-{self.token}"
+
 
 def job_named(job_id: object) -> Job | None:
     found = _JOB.fullmatch(job_id) if isinstance(job_id, str) else None
@@ -52,7 +57,7 @@ def job_named(job_id: object) -> Job | None:
 
 def ticket_of(job_id: str, token: str) -> Ticket:
     """Raises ApiError."""
-    job, found = job_named(job_id), _TOKEN.fullmatch(token)
+    job, found = job_named(job_id), _TOKEN.fullmatch(token or job_id.partition("-")[2])
     if job is None:
         raise invalid(f"{job_id!r:.80} is no job id: send the one that the poll has given")
     if found is None:

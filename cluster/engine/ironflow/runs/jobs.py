@@ -3,6 +3,7 @@
 from contextlib import suppress
 
 from cluster.engine.ironflow.calls import Message
+from cluster.engine.ironflow.dialects import STANDARD, Dialect
 from cluster.engine.ironflow.runs import definitions, steps
 from cluster.engine.ironflow.runs.inputs import event_of_run
 from cluster.engine.ironflow.runs.job_tokens import Memo, Ticket, memo_of
@@ -12,13 +13,15 @@ from flo.functions._store.secrets import reveal
 from flo.functions._store.values import text_of
 from flo.wire.messages.run import RunDetails, RunGet, RunReport, Step, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import TASK_OVER, Next, StepStatus
+from flo.wire.run_terms import TASK_OVER, TEXT_BYTES_MAX, Next, StepStatus
 
 _OUTAGE_PAUSE_MS = 250
 _LEASE_S_MIN = 5
 
 
-async def job_of(gateway: Gateway, task: Task, worker: bytes) -> Message | None:
+async def job_of(
+    gateway: Gateway, task: Task, worker: bytes, dialect: Dialect = STANDARD
+) -> Message | None:
     """None if the task needs no worker, or cannot have one now: then it is ended here."""
     memo = memo_of(task.memo)
     memo = Memo(attempt=1 if memo.is_spent else memo.attempt)
@@ -28,8 +31,11 @@ async def job_of(gateway: Gateway, task: Task, worker: bytes) -> Message | None:
         if overdue := await _overdue(gateway, task, stored):
             spent = memo._replace(is_spent=True, code="TIMEOUT").encode()
             report = report._replace(next=Next.TIME_OUT.value, output=overdue, memo=spent)
+        elif not dialect.reads_failed_steps and (failed := _failed_invoke(stored)):
+            spent = memo._replace(is_spent=True, code="INVOKE_FAILED").encode()
+            report = report._replace(next=Next.FAIL.value, output=failed, memo=spent)
         elif all(each.status != StepStatus.OPEN for each in stored):
-            return await _job(gateway, task, stored, memo.attempt)
+            return await _job(gateway, task, stored, memo.attempt, dialect)
         # Else a patch has woken it, and the SDK would open its wait a second time.
     except FloError as error:
         if error.retryable:
@@ -54,14 +60,28 @@ async def _overdue(gateway: Gateway, task: Task, stored: list[Step]) -> bytes:
     return TASK_OVER if errors[-2:] == [TASK_OVER] * 2 else b""
 
 
-async def _job(gateway: Gateway, task: Task, stored: list[Step], attempt: int) -> Message:
+def _failed_invoke(stored: list[Step]) -> bytes:
+    """The error of a run whose worker would take a failed invocation for a success."""
+    step = next(filter(steps.is_failed_invoke, stored), None)
+    if step is None:
+        return b""
+    cause = text_of(steps.encoded(steps.error_of(step), TEXT_BYTES_MAX // 2))
+    return steps.encoded(
+        f"invoke {text_of(step.name)!r} failed: {cause}. A JavaScript worker cannot catch this or"
+        " run compensations: for that, use push mode (serve), or return the error as a result"
+    )
+
+
+async def _job(
+    gateway: Gateway, task: Task, stored: list[Step], attempt: int, dialect: Dialect
+) -> Message:
     definition, run = await definitions.recent(gateway, task.function), format_id(task.run)
     retry, names = definition["retry"], definition.get("secrets")
     fate = "retry" if attempt < retry["max_attempts"] else retry["on_exhausted"]
     lease_s = max(_LEASE_S_MIN, -(-2 * definitions.timeout_ms_of(definition) // 1000))
     ticket = Ticket(task.run, task.task, lease_s, attempt, task.step_count, fate)
     return {
-        "job_id": ticket.job_id,
+        "job_id": ticket.job_id if dialect.sends_tokens else ticket.job_id_with_token,
         "run_id": run,
         "function_id": text_of(task.function),
         "attempt": attempt,

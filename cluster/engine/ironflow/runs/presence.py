@@ -11,6 +11,7 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Any
 
+from cluster.engine.ironflow import dialects
 from cluster.engine.ironflow.calls import Call, Message, Site, invalid
 from cluster.engine.ironflow.topic_log import SharedLog
 from cluster.engine.ironflow.values import dump, field, stored, time_text
@@ -48,8 +49,9 @@ def registration(
 ) -> wire.WorkerRegister:
     """Raises ApiError and ValidationError."""
     names = field(body, "function_ids", list[str]())
-    if not 1 <= len(names) <= TAKE_MAX:
-        raise invalid(f"{len(names)} function_ids: a worker serves 1 to {TAKE_MAX} functions")
+    # A worker that has only projections lists none. Protobuf omits that list, but not the version.
+    if body.keys().isdisjoint(("function_ids", "version")) or len(names) > TAKE_MAX:
+        raise invalid(f"{len(names)} function_ids: list the worker's functions, at most {TAKE_MAX}")
     served = [wire.WorkerProcess(name_of("a function's id", each), 0) for each in names]
     version = {k: v for k, v in field(body, "version", Message()).items() if k != _STREAM}
     own = {**version, _STREAM: stream} if stream else version
@@ -92,6 +94,10 @@ def described(entry: wire.WorkerEntry) -> Message:
         "transport": transport,
         "version": version or {"sdk": "", "runtime": ""},
     }
+
+
+def dialect_of(who: wire.WorkerRegister | wire.WorkerEntry) -> dialects.Dialect:
+    return dialects.of_worker(_parts(who.metadata)[1])
 
 
 def _parts(metadata: bytes | None) -> tuple[Message, object, str]:

@@ -78,11 +78,16 @@ def replayed(run: str, step: Step) -> Message | None:
     known = {"step_id": id_of(run, step), "name": text_of(step.name)}
     if has_succeeded(step):
         return {**known, "status": "completed", "output": output_of(step)}
-    if step.kind != StepKind.CALL or step.status not in (StepStatus.FAILED, StepStatus.ELAPSED):
+    if not is_failed_invoke(step):
         return None
     child = format_id(step.child) if step.child and step.detail != b"refused" else ""
     error = {"function_id": known["name"], "child_run_id": child, "cause": error_of(step)}
     return {**known, "status": "failed", "output": None, "error": error}
+
+
+def is_failed_invoke(step: Step) -> bool:
+    """Whether its function has failed, has timed out or does not exist."""
+    return step.kind == StepKind.CALL and step.status in (StepStatus.FAILED, StepStatus.ELAPSED)
 
 
 def is_unanswered(step: Step) -> bool:

@@ -3,7 +3,16 @@
 import asyncio
 from collections import OrderedDict
 
-from cluster.engine.ironflow.calls import ApiError, Call, Reply, Rest, Route, Site, not_found
+from cluster.engine.ironflow.calls import (
+    ApiError,
+    Call,
+    Message,
+    Reply,
+    Rest,
+    Route,
+    Site,
+    not_found,
+)
 from cluster.engine.ironflow.runs import presence, reports
 from cluster.engine.ironflow.runs.feeds import Feed
 from cluster.engine.ironflow.runs.job_tokens import Job, job_named, stale, ticket_of
@@ -87,10 +96,22 @@ async def poll(call: Call) -> Reply:
         if (entry := await presence.entry_of(call.gateway, worker)) is None:
             raise _unknown(call)
         functions = () if entry.state == wire.DRAINING else entry.processes
-        feed.serve(functions, offered_labels(entry.metadata))
-    jobs = await feed.poll(count, wait_s) if count else []
+        feed.serve(functions, offered_labels(entry.metadata), presence.dialect_of(entry))
+    dialect = feed.dialect
+    jobs = await feed.poll(count if dialect.takes_job_lists else 1, wait_s) if count else []
+    if jobs and not dialect.sends_tokens:
+        jobs = await _acknowledged(feed, jobs)
     held = (("ironflow-poll-wait", str(wait_s)),) if wait_s and count else ()
-    return Reply({"jobs": jobs}, headers=held) if jobs else Reply(None, 204, held)
+    if not jobs:
+        return Reply(None, 204, held)
+    return Reply({"jobs": jobs} if dialect.takes_job_lists else jobs[0], headers=held)
+
+
+async def _acknowledged(feed: Feed, jobs: list[Message]) -> list[Message]:
+    """For a worker that acknowledges none: the take's lease would end before its next heartbeat."""
+    by_name = {name: each for each in jobs if (name := job_named(each["job_id"]))}
+    lost = await feed.touch(list(by_name))
+    return [each for name, each in by_name.items() if name not in lost]
 
 
 async def acknowledge(call: Call) -> Reply:

@@ -1,6 +1,7 @@
 """Between the messages of a stream and the jobs and reports of polling workers."""
 
 from cluster.engine.ironflow.calls import Message, invalid
+from cluster.engine.ironflow.dialects import Dialect
 from cluster.engine.ironflow.runs import steps
 from cluster.engine.ironflow.values import dump, load, time_ms, time_text
 
@@ -24,9 +25,21 @@ def step_of(kind: str, message: Message, name: str | None) -> Message:
     return {"duration_ms": 0, **message, "id": step_id, "name": name, "status": STEPS[kind]}
 
 
-def compensations(message: Message) -> list[Message]:
-    """JavaScript's SDK also lists the steps that it has sent before."""
-    return [each for each in message.get("steps", ()) if each.get("type") == "compensate"]
+def unsent_steps(message: Message, dialect: Dialect) -> list[Message]:
+    """Those in a job's last message. A worker that streams steps may list them there again."""
+    listed: list[Message] = message.get("steps", [])
+    if not dialect.streams_steps:
+        return listed
+    return [each for each in listed if each.get("type") == "compensate"]
+
+
+def plain_value_in(job: Message) -> str:
+    """Names the first of a job's values that is neither an object nor null."""
+    values = [("the event's data", job["event"]["data"])]
+    values += [
+        (f"the output of {each['name']!r}", each["output"]) for each in job["completed_steps"]
+    ]
+    return next((what for what, value in values if not isinstance(value, dict | None)), "")
 
 
 def report_of(kind: str, message: Message, now_ms: int) -> Message:

@@ -4,6 +4,7 @@ import asyncio
 
 from cluster.engine.ironflow.calls import ApiError, Message
 from cluster.engine.ironflow.runs import reports, steps
+from cluster.engine.ironflow.runs.feeds import Feed
 from cluster.engine.ironflow.runs.job_tokens import Job, Ticket
 from cluster.engine.ironflow.runs.outcomes import Ending, ending_of, failure
 from cluster.engine.ironflow.streaming import conversions as forms
@@ -24,16 +25,18 @@ class Held:
     """A job is `is_whole` if the stream has had all its messages. Of another one some may have been
     lost with an earlier stream, and the SDKs send none twice."""
 
-    def __init__(self, gateway: Gateway, worker: bytes, job: Job, *, is_whole: bool) -> None:
+    def __init__(self, gateway: Gateway, feed: Feed, job: Job, *, is_whole: bool) -> None:
         self.job = job
-        self.is_whole = is_whole
+        # A worker that streams no steps has only a job's last message to lose.
+        self.is_whole = is_whole or not feed.dialect.streams_steps
         self.is_accepted = False
         self.has_ended = False
         self.is_storing = False
         self.ticks = 0
         self.unstored_bytes = 0
         self._gateway = gateway
-        self._worker = worker
+        self._worker = feed.worker
+        self._dialect = feed.dialect
         self._writer: reports.Writer | None = None
         self._names: dict[str, str] = {}
         self._steps = list[NewStep]()
@@ -61,8 +64,14 @@ class Held:
             elif len(self._names) < WAITS_MAX and len(step_id) < 2 * STEP_ID_BYTES_MAX:
                 self._names[step_id] = message.get("name", "")[:NAME_BYTES_MAX]
         except (ApiError, ValidationError) as error:
-            self._ending = failure(ticket, str(error), "VALIDATION_ERROR")
-            self.has_ended = self._is_final = True
+            self.fail(str(error), "VALIDATION_ERROR")
+
+    def fail(self, message: str, code: str, ticket: Ticket | None = None) -> None:
+        """Ends the run, whatever attempts it has left. A heartbeat gives a job without a ticket."""
+        ticket = ticket or Ticket(*self.job, attempt=1, base=0, fate="fail")
+        self._writer = self._writer or reports.Writer(self._gateway, self._worker, ticket, -1)
+        self._ending = failure(self._writer.ticket, message, code)
+        self.has_ended = self._is_final = True
 
     async def store(self) -> int:
         """All that has come, as one report if it fits. Returns its share of `unstored_bytes`.
@@ -84,7 +93,7 @@ class Held:
         self.unstored_bytes += _STEP_BYTES + len(new.id) + len(new.name) + len(new.output)
 
     def _end(self, kind: str, message: Message, ticket: Ticket) -> None:
-        for each in forms.compensations(message):
+        for each in forms.unsent_steps(message, self._dialect):
             self._add(each)
         report = forms.report_of(kind, message, self._gateway.now_ms())
         self._ending, self.has_ended = (forms.ENDINGS[kind], report), True

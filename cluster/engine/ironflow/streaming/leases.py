@@ -8,7 +8,7 @@ from contextlib import suppress
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid
 from cluster.engine.ironflow.runs.definitions import TAKE_LEASE_MS
 from cluster.engine.ironflow.runs.feeds import Feed
-from cluster.engine.ironflow.runs.job_tokens import Job, job_named, ticket_of
+from cluster.engine.ironflow.runs.job_tokens import Job, Ticket, job_named, ticket_of
 from cluster.engine.ironflow.streaming.job import Held
 from flo.exceptions import FloError
 
@@ -22,6 +22,10 @@ _ENDED_MAX = 256
 """Jobs whose seat is free, and whose report is not stored yet."""
 _LAPSE_MS = 1
 """Unlike a release, a lease that ends counts: so a job that always breaks its stream fails."""
+_DROPPED = (
+    "the worker has dropped this run: createStreamingWorker of @ironflow/node cannot sleep, wait"
+    " for an event or invoke a function. Serve the function with createWorker"
+)
 
 _logger = logging.getLogger("flo.engine")
 
@@ -93,18 +97,30 @@ class Seats:
         elif held.has_ended and not held.is_storing:
             self._lapse([job_id])
 
+    def fail(self, job_id: str, why: str, ticket: Ticket | None = None) -> None:
+        """Fails the run of a job that this kind of worker cannot finish."""
+        held = self._find(job_id, is_whole=True)
+        held.fail(why, "UNSUPPORTED_BY_WORKER", ticket)
+        held.is_storing = True
+        self.load -= 1
+        self._changed.set()
+        self._call.site.spawn(self._store(job_id, held))
+
     def compare(self, running: list[str]) -> None:
         """With the list of a heartbeat, which comes in order with the other messages. A job that
         it lacks has ended without a word. Raises ApiError."""
         for job_id in running:
             self._find(job_id, is_whole=False).is_accepted = True
-        self._lapse(
-            [
-                job_id
-                for job_id in self._held.keys() - set(running)
-                if (held := self._held[job_id]).is_accepted and not held.is_storing
-            ]
-        )
+        gone = [
+            job_id
+            for job_id in self._held.keys() - set(running)
+            if (held := self._held[job_id]).is_accepted and not held.is_storing
+        ]
+        if self._feed.dialect.streams_steps:
+            self._lapse(gone)
+            return
+        for job_id in gone:  # Another job would repeat all its steps, and be dropped too.
+            self.fail(job_id, _DROPPED)
 
     def is_held(self, job_id: str) -> bool:
         return job_id in self._held and self._held[job_id].is_whole
@@ -133,7 +149,7 @@ class Seats:
                 raise invalid(f"{job_id!r:.80} is no job id: send the one that the job has")
             if len(self._held) >= 2 * SEATS_MAX:
                 raise invalid(f"a worker runs at most {SEATS_MAX} jobs at once")
-            self._held[job_id] = Held(self._call.gateway, self._feed.worker, job, is_whole=is_whole)
+            self._held[job_id] = Held(self._call.gateway, self._feed, job, is_whole=is_whole)
             self.load += 1
         return self._held[job_id]
 

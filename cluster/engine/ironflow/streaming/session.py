@@ -9,7 +9,7 @@ from typing import Any
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid
 from cluster.engine.ironflow.runs import presence
 from cluster.engine.ironflow.runs.feeds import Feed
-from cluster.engine.ironflow.runs.job_tokens import job_named
+from cluster.engine.ironflow.runs.job_tokens import job_named, ticket_of
 from cluster.engine.ironflow.streaming import conversions as forms
 from cluster.engine.ironflow.streaming import leases as seats
 from flo.exceptions import FloError
@@ -38,6 +38,11 @@ class Session:
         register = {**register, "max_concurrent_jobs": count}
         self._call = call
         self._who = presence.registration(call.gateway, worker, register, secrets.token_hex(8))
+        if not (self._who.processes or presence.dialect_of(self._who).streams_with_projections):
+            raise invalid(
+                "this worker has no functions, and createStreamingWorker of @ironflow/node runs no"
+                " projections: use createWorker"
+            )
         self._feed = Feed(call.site, call.gateway, worker)
         self._seats = seats.Seats(call, self._feed, self._who.max_concurrency, self._cancel)
         self._outbox = asyncio.Queue[Message | asyncio.Task[None]]()
@@ -49,7 +54,8 @@ class Session:
     async def run(self, requests: AsyncIterator[Message]) -> AsyncGenerator[Message, None]:
         call, who = self._call, self._who
         await presence.ask(call.gateway, who)
-        self._feed.serve(tuple(each.name for each in who.processes), offered_labels(who.metadata))
+        functions = tuple(each.name for each in who.processes)
+        self._feed.serve(functions, offered_labels(who.metadata), presence.dialect_of(who))
         hello = {"worker_id": who.worker.decode(), "heartbeat_interval_ms": HEARTBEAT_MS}
         self._outbox.put_nowait({"registered": hello})
         has_ended = asyncio.Event()
@@ -133,10 +139,20 @@ class Session:
     async def _offer(self, jobs: list[Message]) -> None:
         room = 0 if self._is_draining else self._seats.room
         for job in jobs[:room]:
-            self._seats.give(job["job_id"])
-            self._outbox.put_nowait({"job": forms.assignment(job)})
+            self._give(job)
         if rest := [found for each in jobs[room:] if (found := job_named(each["job_id"]))]:
             await self._feed.touch(rest, release=True)
+
+    def _give(self, job: Message) -> None:
+        if not self._feed.dialect.streams_plain_values and (what := forms.plain_value_in(job)):
+            why = (
+                f"{what} is no object, so createStreamingWorker of @ironflow/node would lose it."
+                " Serve the function with createWorker"
+            )
+            self._seats.fail(job["job_id"], why, ticket_of(job["job_id"], job["lease_token"]))
+            return
+        self._seats.give(job["job_id"])
+        self._outbox.put_nowait({"job": forms.assignment(job)})
 
     async def _tick(self) -> None:
         """Time counts in ticks, so an engine that stalls blames no worker."""
