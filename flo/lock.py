@@ -288,7 +288,7 @@ class Lock:
                         self._until_s = at_s + self._usable_s
                         return True
                     if isinstance(error, ConflictError | NotFoundError):
-                        self._why = "it has ended by the cluster's clock, or another holder has it"
+                        self._why = "it expired by the cluster's clock, or another holder has it"
                         return False
                     self._why = f"{_NOT_RENEWED}: {error}"
                 if answered:
@@ -334,7 +334,7 @@ class Lock:
         try:
             await self._kv.put(self._key, RELEASED, options, timeout_ms=timeout_ms)
         except ConflictError:
-            self._why = "it had ended by the cluster's clock"
+            self._why = "it had expired by the cluster's clock"
             return False
         except FloError as error:
             _logger.warning("%s is free in %.1f s: %s", self._key, left_s / _USED_SHARE, error)

@@ -253,7 +253,9 @@ class WorkflowOperations:
             if cast(RunEnd, end).state is not None:
                 return await self.status(format_id(run), options)
             if not wait_ms:
-                raise RequestTimeoutError(f"the run {run_id!r} has not ended in time, and goes on")
+                raise RequestTimeoutError(
+                    f"the run {run_id!r} has not ended in time, and continues"
+                )
 
     async def id_of(self, run_id: str, options: WorkflowStatusOptions | None = None) -> str:
         """Returns the id of a named run, as `client.runs` needs it. Raises NotFoundError.

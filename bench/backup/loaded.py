@@ -86,7 +86,7 @@ class _Turns:
         with Command(self._cluster, "backup", "follow", folder, "--every", "1s") as command:
             self._tables.progress.doing("puts during the first set of follow")
             self._note("first set", await command.until_lines(1), command)
-            self._tables.progress.doing(f"puts during {self._plan.cuts} cuts of follow")
+            self._tables.progress.doing(f"puts during {self._plan.cuts} restore points of follow")
             self._note("follow", await command.until_lines(lines), command)
             self._follow_cuts = command.cuts()[:lines]
 

@@ -217,7 +217,7 @@ def _layout(settings: Settings, hooks: Hooks, namespace: str) -> Layout:
             await client.stream.delete("none", namespace=namespace)
         except UnauthorizedError as error:
             raise CannotStart(
-                "the run makes and deletes a namespace: give a key with the right admin in all"
+                "the run makes and deletes a namespace: give a key with admin permission in all"
                 " namespaces"
             ) from error
         return output.EXIT_OK

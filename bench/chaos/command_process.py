@@ -72,7 +72,7 @@ def run_apart(work: Work) -> int:
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     if code < 0:
         sys.stderr.write(
-            f"flo: the run was killed by signal {-code}, and has neither healed nor judged. After"
+            f"flo: the run was killed by signal {-code} before healing and checking. After"
             " --hurt, look for commands that were not undone in run-*/hooks.log of its folder\n"
         )
         return EXIT_INTERRUPTED if count else EXIT_FAILED

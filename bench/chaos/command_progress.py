@@ -57,7 +57,7 @@ class Progress:
         if not scene.meter.total:
             return "starting ..."
         if scene.healed.is_set():
-            doing = "reading everything back, and judging ..."
+            doing = "reading everything back, and checking ..."
         elif not done:
             doing = "waiting for every load ..."
         else:

@@ -103,7 +103,7 @@ async def _attend(run: Run, progress: Progress, interrupts: Interrupts) -> bool:
     async def obey() -> None:
         await interrupts.finish.wait()
         run.scene.rounds.is_over = True
-        progress.tell("this round is the last, and then the run is judged; Ctrl-C again cancels")
+        progress.tell("this round is the last, and then the run is checked; Ctrl-C again cancels")
         await interrupts.cancel.wait()
         progress.tell("cancelled: healing and stopping")
         going.cancel()
@@ -115,7 +115,7 @@ async def _attend(run: Run, progress: Progress, interrupts: Interrupts) -> bool:
         each.cancel()
     await asyncio.wait(beside)
     if going.cancelled():
-        _cut_short(run, "It was cancelled, and nothing was judged.")
+        _cut_short(run, "It was cancelled, and nothing was checked.")
     elif error := going.exception():
         _logger.error("the run has ended early", exc_info=error)
         _cut_short(run, "".join(traceback.format_exception_only(error)).strip())

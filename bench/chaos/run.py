@@ -50,7 +50,7 @@ class Run:
                     checks += await cluster.check()
             # Always: the judges speak only when the nodes have stopped.
             (cluster.directory / STATE_FILE).write_text(await cluster.describe())
-        say("judging the histories")
+        say("checking the histories")
         await asyncio.to_thread(self._judge)
         self.result.seconds = round(time.monotonic() - meter.began, 1)
         self.result.rounds = self.scene.rounds.done

@@ -155,8 +155,8 @@ class UsersCluster:
                 await client.stream.delete(self._prefix)
             except UnauthorizedError as error:
                 raise click.UsageError(
-                    "queues and streams could not be deleted afterwards: give a key with the right"
-                    " admin, or only --operations on keys"
+                    "queues and streams could not be deleted afterwards: give a key with admin"
+                    " permission, or only --operations on keys"
                 ) from error
 
     async def _answering(self, addresses: dict[int, tuple[str, int]]) -> dict[int, tuple[str, int]]:

@@ -50,7 +50,7 @@ def why_no_slow_syncs() -> str | None:
     )
     if tried.returncode or tried.stderr:
         return (
-            "strace cannot delay syncs here. It needs version 5.3 or later, and the right to use"
+            "strace cannot delay syncs here. It needs version 5.3 or later, and permission to use"
             f" ptrace: {tried.stderr.strip()}"
         )
     return None

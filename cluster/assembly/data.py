@@ -230,7 +230,7 @@ class NodeData:
             raise StartError(
                 f"the log is missing: {folder} is gone or empty, but {data_dir} has been in use."
                 " Without its log this node would forget what it voted for and acknowledged."
-                " Restore the directory, or leave the node stopped: the others go on without it"
+                " Restore the directory, or leave the node stopped: the others continue without it"
             )
         self._storage = DiskStorage(str(folder))
         groups_max = max(config.wal.groups_max, self._partition_count + 1)
@@ -305,8 +305,7 @@ class NodeData:
         if source is None:
             return replica
         logger.info(
-            "partition %d: the state ends with entry %d; it begins anew with the snapshot of"
-            " entry %d",
+            "partition %d: the state ends with entry %d; it restarts from the snapshot of entry %d",
             *(number, applied_index, latest.last_index),
         )
         replica.abandon()

@@ -107,7 +107,7 @@ class Members:
         try:
             self._directory.store_document(document)
         except DataDirectoryError as error:
-            logger.error("the next start will not know the present members at once: %s", error)
+            logger.error("the next start will not know the current members at once: %s", error)
         self._follow()
         self.steering.hurry()
         if document.is_removed(self._topology.node_id):
@@ -137,7 +137,7 @@ class Members:
         # It leads all its partitions alone, and would go on answering for the real cluster.
         self._on_failure(
             NodeFailedError(
-                f"it has founded a new cluster in {self._directory.path}, but node {node_id}"
+                f"it has bootstrapped a new cluster in {self._directory.path}, but node {node_id}"
                 " belongs to the former one. Start it on an empty directory with --join and"
                 " the peer address of another node"
             )

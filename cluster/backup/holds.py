@@ -106,7 +106,7 @@ class Holds:
     def hold(self, order: Order, tell: Tell) -> None:
         now = self._clock.monotonic()
         if self._held or now < self._rests_until:
-            tell(refused(Reason.SHARD_BUSY, "another cut is being made"))
+            tell(refused(Reason.SHARD_BUSY, "another restore point is being made"))
             return
         for number in order.partitions:
             refusal = _objection(number, self._groups.get(number))
@@ -208,6 +208,6 @@ def _outcome(appended: _Appended, now: float) -> Result | None:
         if partition.broken or partition.group.leads_term != mark.term:
             return _deposed(mark.partition)
         if partition.group.commit_index < mark.entry:
-            late = f"partition {mark.partition} did not commit the cut in time"
+            late = f"partition {mark.partition} did not commit the restore point in time"
             return None if now < appended.until else refused(Reason.SHARD_BUSY, late)
     return 0, tuple([tuple(each) for each in appended.marks])

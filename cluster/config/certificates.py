@@ -132,12 +132,12 @@ class Certificates:
         now_ms, path = self._clock.wall_ms(), self._tls.certificate
         if self._in_force.is_valid(now_ms) and not found.is_valid(now_ms):
             if now_ms > found.ends_ms:
-                return f"the certificate in {path} ended on {_shown(found.ends_ms)}"
+                return f"the certificate in {path} expired on {_shown(found.ends_ms)}"
             return f"the certificate in {path} is not valid before {_shown(found.begins_ms)}"
         self._in_force = found
         self._following.follow(found.context)
         logger.info(
-            "the files of [tls] have changed: new connections get the certificate that ends on %s",
+            "the files of [tls] have changed: new connections get the certificate, valid until %s",
             _shown(found.ends_ms),
         )
         return ""

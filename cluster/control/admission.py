@@ -41,8 +41,8 @@ def admit(
     if is_other and not (is_alike and identity.is_new != directory.is_new):
         return Refused(
             RefusalCode.OTHER_CLUSTER,
-            f"node {node_id} belongs to another cluster than node {own_id}: they were founded with "
-            "different node ids, zones, replication, partition count, cluster name or secret",
+            f"node {node_id} belongs to another cluster than node {own_id}: they were bootstrapped "
+            "with different node ids, zones, replication, partition count, cluster name or secret",
         )
     if identity.level < directory.level:
         return Refused(
@@ -65,7 +65,7 @@ def admit(
         return Refused(RefusalCode.REMOVED, f"node {node_id} was removed from this cluster")
     if identity.is_founder and node_id not in directory.founding.zones:
         return Refused(
-            RefusalCode.UNKNOWN_NODE, f"node {node_id} is no founding node of this cluster"
+            RefusalCode.UNKNOWN_NODE, f"node {node_id} is not a bootstrap node of this cluster"
         )
     return _remember(directory, identity)
 

@@ -107,7 +107,7 @@ def _notes_on_voters(before: Document, after: Document, order: wire.MembersChang
         )
     if voting % 2 == 0 and order.kind in (wire.SET, wire.REBALANCE, wire.REMOVE):
         found.append(
-            f"all {count} replicas of each partition go on voting, as the cluster was founded;"
+            f"all {count} replicas of each partition keep voting, as they have since bootstrap;"
             f" with replication={count + 1} it would bear the loss of one node more"
         )
     return found

@@ -107,7 +107,7 @@ def learns_keys(known: Known) -> list[Trouble]:
 def ending(known: Known) -> list[Trouble]:
     return [
         Trouble(
-            f"the certificate of node {each.node} ends on"
+            f"the certificate of node {each.node} expires on"
             f" {_shown(each.vitals.certificate_ends_ms)}",
             f"replace the files of [tls] of node {each.node} by then; {_RENEW}",
             (each.node,),
@@ -120,7 +120,7 @@ def ending(known: Known) -> list[Trouble]:
 def ended(known: Known) -> list[Trouble]:
     return [
         Trouble(
-            f"the certificate of node {each.node} ended on"
+            f"the certificate of node {each.node} expired on"
             f" {_shown(each.vitals.certificate_ends_ms)}: clients refuse to connect",
             f"replace the files of [tls] of node {each.node}; {_RENEW}",
             (each.node,),

@@ -16,7 +16,7 @@ def full(known: Known) -> list[Trouble]:
         return [
             Trouble(
                 f"node {each.node} takes no writes: its disk is full{uses.get(each.node, '')}",
-                f"free space on the disk of node {each.node}; it then goes on by itself",
+                f"free space on the disk of node {each.node}; it then resumes automatically",
                 (each.node,),
             )
             for each in partition.all_replicas
@@ -31,7 +31,7 @@ def filling(known: Known) -> list[Trouble]:
     return [
         Trouble(
             f"the disk of node {each.node} is full in {span(max(each.vitals.full_in_s, 120))} at"
-            f" the present rate: {size(each.vitals.free_bytes)} are free ({_use(each.vitals)})",
+            f" the current rate: {size(each.vitals.free_bytes)} are free ({_use(each.vitals)})",
             f"free space on the disk of node {each.node}, or enlarge it; if the state grows, look"
             " for what piles up with `flo queue ls` and `flo stream ls`",
             (each.node,),

@@ -146,14 +146,14 @@ def no_control_leader(known: Known) -> list[Trouble]:
     sentence = "the control partition has no leader, so members and API keys cannot be changed"
     majority = len(voters) // 2 + 1
     if len(voters) - len(missing) >= majority or not missing:
-        return [Trouble(f"{sentence}: an election is under way", "wait a few seconds")]
+        return [Trouble(f"{sentence}: an election is in progress", "wait a few seconds")]
     return [
         Trouble(
             f"{sentence}: {listed('node', missing)} cannot vote, {majority} of {len(voters)}"
             " replicas are needed",
             f"start {listed('node', missing, last='or')} with its data directory; if the data is"
-            f" lost for good, stop the other nodes and {RESTORE}, or the data directories that are"
-            " left",
+            f" lost permanently, stop the other nodes and {RESTORE}, or the data directories that"
+            " are left",
             missing,
         )
     ]

@@ -15,7 +15,7 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
     if not partition.size:
         yield Trouble(
             "no leader: no node that answers has a replica",
-            f"start the other nodes; if they are lost for good, {RESTORE}",
+            f"start the other nodes; if they are lost permanently, {RESTORE}",
         )
         return
     if able + len(partition.away) < partition.majority:
@@ -26,7 +26,7 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
         yield Trouble(
             f"no leader: {listed('node', partition.away)} {are} unreachable,{_lost(partition)}"
             f" {partition.majority} of {partition.size} replicas are needed",
-            f"start {listed('node', partition.away, last='or')}; if {they} {are} lost for good,"
+            f"start {listed('node', partition.away, last='or')}; if {they} {are} lost permanently,"
             f" {_way_out(able)}",
             partition.away,
         )
@@ -36,7 +36,7 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
         yield Trouble(
             f"no leader: {listed('node', unfit)} cannot vote, {partition.majority} of"
             f" {partition.size} replicas are needed",
-            "see the problems below; if the data of too many replicas is lost for good,"
+            "see the problems below; if the data of too many replicas is lost permanently,"
             f" {_way_out(able - len(unfit))}",
             unfit,
         )
@@ -48,7 +48,7 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
             (partition.leader,),
         )
     else:
-        yield Trouble("no leader: an election is under way", "wait a few seconds")
+        yield Trouble("no leader: an election is in progress", "wait a few seconds")
 
 
 def _lost(partition: Partition) -> str:

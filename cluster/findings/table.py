@@ -111,7 +111,7 @@ TABLE: tuple[Row, ...] = (
         "critical",
         "a node has no space for its state or log",
         full,
-        "free space; the node then goes on by itself",
+        "free space; the node then resumes automatically",
         pages=True,
     ),
     Row(
@@ -197,7 +197,7 @@ TABLE: tuple[Row, ...] = (
     Row(
         "disk_filling",
         "warning",
-        "a disk is full within 24 hours at the present rate",
+        "a disk is full within 24 hours at the current rate",
         filling,
         "free space, or enlarge the disk",
     ),
@@ -227,7 +227,7 @@ TABLE: tuple[Row, ...] = (
         "warning",
         "a wrong clock has set a partition's time ahead",
         _each(time_ahead),
-        "run a time service on all nodes; the time then becomes right by itself",
+        "run a time service on all nodes; the time then corrects itself",
     ),
     Row(
         "releases_differ",
@@ -264,14 +264,14 @@ TABLE: tuple[Row, ...] = (
     Row(
         "keys_behind",
         "critical",
-        "a node does not have the present API keys",
+        "a node does not have the current API keys",
         keys_behind,
         "start a majority of all nodes; check the node's disk and its log",
     ),
     Row(
         "certificate_ended",
         "critical",
-        "a node's certificate has ended",
+        "a node's certificate has expired",
         ended,
         "replace the files of [tls]; no restart is needed",
         is_lasting=True,
@@ -279,7 +279,7 @@ TABLE: tuple[Row, ...] = (
     Row(
         "certificate_ending",
         "warning",
-        f"a node's certificate ends within {ENDING_DAYS} days",
+        f"a node's certificate expires within {ENDING_DAYS} days",
         ending,
         "replace the files of [tls]; no restart is needed",
         is_lasting=True,

@@ -45,7 +45,7 @@ def _denied(message: str, status: Status = Status.UNAUTHORIZED) -> Refusal:
 
 
 NO_KEY = _denied("this cluster needs an API key: make one with `flo key create`, and send it")
-WRONG_KEY = _denied("the API key is unknown, withdrawn or expired: see `flo key list`")
+WRONG_KEY = _denied("the API key is unknown, revoked or expired: see `flo key list`")
 ROOT_IN_CLEAR = _denied(
     "the cluster's secret gives access only on a node's machine or over TLS: run the command there"
 )
@@ -141,7 +141,9 @@ def outside_transaction(name: bytes, partition: int, pinned: int) -> Refusal:
 
 NO_SUCH_RUN = Refusal(Reason.NOT_FOUND, Ran.NO, "no such run in this namespace")
 NOT_THE_HOLDER = Refusal(
-    Reason.STALE_REPORT, Ran.NO, "this worker does not hold the run: its lease or the run has ended"
+    Reason.STALE_REPORT,
+    Ran.NO,
+    "this worker does not hold the run: the lease expired, or the run ended",
 )
 WORKER_DRAINING = Refusal(
     Reason.WORKER_DRAINING, Ran.NO, "the worker is draining: it gets no tasks until it registers"

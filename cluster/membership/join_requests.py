@@ -64,7 +64,7 @@ class Reception:
         if objection:
             answer([REFUSED, objection])
         elif self._access.is_outdated:
-            answer([WAIT, f"node {self._topology.node_id} lacks the present API keys"])
+            answer([WAIT, f"node {self._topology.node_id} lacks the current API keys"])
         elif member:
             answer(self._replace(member, applicant))
         else:

@@ -165,7 +165,7 @@ class Chronicle:
             self._founding = False
             # A node that turns out to replace a lost one has given up its founding replicas.
             if self._waits_for and looks and not self._learning:
-                logger.info("enough nodes are there: the cluster is founded")
+                logger.info("enough nodes are there: the cluster is bootstrapped")
             return
         missing = [
             f"node {each.node_id} ({each.address})"

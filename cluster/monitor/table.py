@@ -141,7 +141,7 @@ METRICS: tuple[Metric, ...] = (
         "flo_certificate_expiry_timestamp_seconds",
         "gauge",
         (),
-        "When the certificate in force ends; only with TLS",
+        "When the certificate in use expires; only with TLS",
     ),
     Metric(
         "flo_backup_last_cut_timestamp_seconds",

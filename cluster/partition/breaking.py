@@ -24,7 +24,7 @@ def tell_of(partition: int, error: BaseException, failure: Failure | None) -> st
     consequence."""
     what = described(error) if failure is None else failure.reason
     logger.critical(
-        "partition %d: this replica stops, the node's other ones go on: %s. Nothing was deleted;"
+        "partition %d: this replica stops, the node's others continue: %s. Nothing was deleted;"
         " keep the data directory for inspection%s",
         *(partition, what, "" if failure is None else ". `flo doctor` says what helps"),
         exc_info=error if failure is None else failure.error,

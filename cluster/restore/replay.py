@@ -105,7 +105,9 @@ class _Log:
             self._apply_file(cut)
         for part in cut.parts:
             if self._ends.get(part.partition) != part.entry:
-                raise DamagedError(path, f"does not end with the cut in partition {part.partition}")
+                raise DamagedError(
+                    path, f"ends before its restore point in partition {part.partition}"
+                )
 
     def _apply_file(self, cut: Cut) -> None:
         batch: list[Entry] = []
@@ -142,7 +144,7 @@ def _mismatches(
         with _blaming(snapshot):
             is_equal = replica.digest() == part.digest
         if not is_equal:
-            begin = snapshot.name if compared is None else f"the cut {compared.path.name}"
+            begin = snapshot.name if compared is None else f"restore point {compared.path.name}"
             yield DamagedError(
                 cut.path,
                 f"has another digest of partition {part.partition} than the restored state: the"
@@ -160,7 +162,7 @@ def _naming_entry(states: States) -> Iterator[None]:
             if replica.failure is not None and replica.failure.error is error:
                 raise BackupError(
                     f"partition {number} cannot be restored: {replica.failure.reason}. Use a"
-                    " release that can apply it, or choose an earlier cut with --at"
+                    " release that can apply it, or choose an earlier restore point with --at"
                 ) from error
         raise
 

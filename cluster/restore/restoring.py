@@ -114,7 +114,7 @@ def _advising() -> Iterator[None]:
     except OSError as error:
         if error.errno not in (*NO_SPACE, errno.EFBIG):
             raise
-        advice = f"{os.strerror(error.errno)}. Make room, and the same command goes on"
+        advice = f"{os.strerror(error.errno)}. Make room, and the same command resumes"
         raise OSError(error.errno, advice, error.filename) from error
 
 
@@ -123,7 +123,7 @@ def _telling_how_to_go_on(again: str, warn: Callable[[str], None]) -> Iterator[N
     try:
         yield
     except KeyboardInterrupt:
-        warn(f"the restore is not complete: the same command{again} goes on")
+        warn(f"the restore is not complete: the same command{again} resumes it")
         raise
 
 
@@ -146,7 +146,9 @@ def _check(request: Request) -> bool:
     if backups and request.allow_empty:
         raise RequestError("--allow-empty is for directories of nodes: a backup has all partitions")
     if backups and request.stop_before:
-        raise RequestError("--stop-before is for directories of nodes: choose a cut with --at")
+        raise RequestError(
+            "--stop-before is for node directories: choose a restore point with --at"
+        )
     if len(dict(request.stop_before)) < len(request.stop_before):
         raise RequestError("--stop-before names a partition twice: give only its earliest entry")
     if not backups and request.at_ms is not None:

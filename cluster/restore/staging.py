@@ -76,7 +76,7 @@ class Staging:
         was_asked, report = json.loads(self._report.read_bytes())
         if was_asked != json.loads(json.dumps(asked)):
             raise BackupError(
-                f"{self._path} has an almost finished restore of another cut, or with other"
+                f"{self._path} has an almost finished restore to another time, or with other"
                 " arguments: run that command again, with --at, or empty the directory"
             )
         return list(report)

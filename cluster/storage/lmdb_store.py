@@ -297,7 +297,7 @@ class LmdbStore:
             if means_full(error, self.path):
                 raise StoreFull(
                     f"no space for the state in {self.path}: {error}. Free space on this disk; it"
-                    " goes on by itself then"
+                    " then resumes automatically"
                 ) from error
             if means_broken_disk(error):
                 self._trust.disown()

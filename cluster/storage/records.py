@@ -200,4 +200,4 @@ def _decode_fixed(kind: int, payload: memoryview, position: int) -> tuple[Record
 
 def _check_fits(payload: memoryview, position: int, layout: struct.Struct) -> None:
     if position + layout.size > len(payload):
-        raise BadRecord("a record is cut short by the end of its batch")
+        raise BadRecord("a record is truncated by the end of its batch")

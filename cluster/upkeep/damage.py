@@ -86,7 +86,7 @@ class RepairAdvice:
                 "Let it get new copies from the others, which must stay up until it is ready:",
                 _move_away(data_dir),
                 f"  {self._start_empty(others)}",
-                "If the others are lost for good, make a new cluster from a backup, or from the"
+                "If the others are lost permanently, make a new cluster from a backup, or from the"
                 f" data directories that are left: {_RESTORE}",
             ]
         return "\n".join(lines)

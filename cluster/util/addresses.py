@@ -108,7 +108,7 @@ def own_member(host_name: str, members: tuple[Member, ...]) -> Member:
         return found[0]
     if found:
         raise AddressError(
-            f"this machine's host name {host_name!r} fits several nodes ({_listed(found)}):"
+            f"this machine's host name {host_name!r} matches several nodes ({_listed(found)}):"
             " give this one's node_id (--id)"
         )
     raise AddressError(

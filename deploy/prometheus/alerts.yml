@@ -55,7 +55,7 @@ groups:
           page: "true"
         annotations:
           summary: "{{ $labels.job }}: a node has no space for its state or log"
-          description: "Run `flo doctor`. To do: free space; the node then goes on by itself."
+          description: "Run `flo doctor`. To do: free space; the node then resumes automatically."
       - alert: FloNotAccepted
         expr: max by (job, code) (flo_findings{code="not_accepted"}) > 0
         for: 5m
@@ -162,7 +162,7 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a disk is full within 24 hours at the present rate"
+          summary: "{{ $labels.job }}: a disk is full within 24 hours at the current rate"
           description: "Run `flo doctor`. To do: free space, or enlarge the disk."
       - alert: FloSlowSyncs
         expr: max by (job, code) (flo_findings{code="slow_syncs"}) > 0
@@ -199,7 +199,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a wrong clock has set a partition's time ahead"
-          description: "Run `flo doctor`. To do: run a time service on all nodes; the time then becomes right by itself."
+          description: "Run `flo doctor`. To do: run a time service on all nodes; the time then corrects itself."
       - alert: FloReleasesDiffer
         expr: max by (job, code) (flo_findings{code="releases_differ"}) > 0
         for: 5m
@@ -243,7 +243,7 @@ groups:
           severity: critical
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node does not have the present API keys"
+          summary: "{{ $labels.job }}: a node does not have the current API keys"
           description: "Run `flo doctor`. To do: start a majority of all nodes; check the node's disk and its log."
       - alert: FloCertificateEnded
         expr: max by (job, code) (flo_findings{code="certificate_ended"}) > 0
@@ -252,7 +252,7 @@ groups:
           severity: critical
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node's certificate has ended"
+          summary: "{{ $labels.job }}: a node's certificate has expired"
           description: "Run `flo doctor`. To do: replace the files of [tls]; no restart is needed."
       - alert: FloCertificateEnding
         expr: max by (job, code) (flo_findings{code="certificate_ending"}) > 0
@@ -261,7 +261,7 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node's certificate ends within 14 days"
+          summary: "{{ $labels.job }}: a node's certificate expires within 14 days"
           description: "Run `flo doctor`. To do: replace the files of [tls]; no restart is needed."
       - alert: FloCertificateUnusable
         expr: max by (job, code) (flo_findings{code="certificate_unusable"}) > 0

@@ -40,7 +40,7 @@ async def copy_log(
             else:
                 file.write(record)
             if index == mark.entry and (term, crc) != (mark.term, mark.crc):
-                raise GapError(f"the log of partition {mark.partition} lacks the cut")
+                raise GapError(f"the log of partition {mark.partition} lacks the restore point")
             index += 1
         advance(len(records))
 
@@ -48,7 +48,7 @@ async def copy_log(
 async def _read(source: Source, request: LogRead) -> bytes:
     """At least one entry, from the first replica that has it."""
     failure: Exception = UnavailableError(
-        f"no replica of partition {request.partition} has the cut"
+        f"no replica of partition {request.partition} has the restore point"
     )
     for node in source.in_turn(request.partition):
         until = time.monotonic() + _BEHIND_S

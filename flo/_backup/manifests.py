@@ -132,7 +132,7 @@ def _cut_of(content: object, path: Path) -> Cut:
     if not is_complete or numbers[count:] not in ([], [CONTROL]):
         raise ValueError(f"it does not list {count} partitions")
     if any((each.snapshot is None) != bool(previous) for each in parts):
-        raise ValueError("it needs either snapshots or a previous cut")
+        raise ValueError("it needs either snapshots or a previous restore point")
     cluster_id, at_ms = _field(content, "cluster_id", str), _field(content, "at_ms", int)
     directories = tuple(map(str, _field(content, "directories", list)))
     return Cut(cluster_id, count, at_ms, previous, _file(content, "log"), parts, path, directories)

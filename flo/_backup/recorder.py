@@ -132,14 +132,14 @@ class Recorder:
         at_ms = time_of_cut(stamps, now_ms())
         if at_ms < max(stamps) and not self._clocks_differ:
             self._warn(
-                "the time of a partition is more than a minute ahead of other clocks, so cuts get"
-                " the earlier time: check this machine's clock, and run `flo doctor`"
+                "the time of a partition is more than a minute ahead of other clocks, so restore"
+                " points get the earlier time: check this machine's clock, and run `flo doctor`"
             )
         self._clocks_differ = at_ms < max(stamps)
         if self._last_ms <= at_ms + SKEW_MS:
             at_ms = max(at_ms, self._last_ms + 1)
         if isinstance(after, Cut) and at_ms <= after.at_ms:
-            raise GapError("the cut before has a time in the future")
+            raise GapError("the previous restore point has a time in the future")
         self._last_ms = at_ms
         return at_ms
 

@@ -121,13 +121,14 @@ def choose(directory: Path, at_ms: int | None = None) -> Path:
         first_ms = min(map(time_of, paths))
         if at_ms < first_ms:
             raise BackupError(
-                f"{directory} has no cut before {moment(at_ms)}: its first is of {moment(first_ms)}"
+                f"{directory} has no restore point before {moment(at_ms)}: its first is"
+                f" of {moment(first_ms)}"
             )
         paths = sorted((path for path in paths if time_of(path) <= at_ms), key=time_of)
     whole = [path for path in paths if not is_lost(path)]
     if whole and is_lost(paths[-1]):
         before = moment(time_of(whole[-1]))
-        raise DamagedError(paths[-1], f"is missing; the last cut with a manifest is of {before}")
+        raise DamagedError(paths[-1], f"is missing; the last complete restore point is of {before}")
     return paths[-1]
 
 

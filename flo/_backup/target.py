@@ -33,7 +33,7 @@ def check_founding(
     places = {each.rpartition("/")[0] for each in former}
     if any(each.rpartition("/")[0] in places and each not in former for each in present):
         raise BackupError(
-            f"{backup} is of another cluster with the same settings, or this one was founded anew"
+            f"{backup} is of another cluster with the same settings, or this one was recreated"
             " on empty disks: restore that backup, or choose another directory"
         )
     return tuple(dict.fromkeys([*former, *present]))

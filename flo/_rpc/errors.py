@@ -133,7 +133,7 @@ def unreachable_error(call: Call, why: str) -> FloError:
 def slots_error(call: Call, in_flight_max: int) -> FloError:
     """The exception for a call that was queued until its timeout."""
     return OverloadedError(
-        f"{call}: {in_flight_max} calls of this client were under way for the whole"
+        f"{call}: {in_flight_max} calls of this client were in flight for the whole"
         f" {call.budget_s * 1000:g} ms: make fewer at a time, or raise in_flight_max",
         reason=Reason.TOO_MANY_PROPOSALS,
         ran=Ran.NO,

@@ -161,7 +161,7 @@ class Link:
             table = await self._first_table(deadline)
         self._router.learn(table)
         if not self._router.partition_count:
-            raise ProtocolError("the node knows no partitions: is it a node of a founded cluster?")
+            raise ProtocolError("the node knows no partitions: has its cluster been bootstrapped?")
         self.pool.start()
         detours = Detours(self._router, self._tasks, self.caller.move_from)
         self._tasks.spawn(detours.watch(), "flo detours")

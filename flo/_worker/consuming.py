@@ -131,4 +131,4 @@ class Consumption:
 
     def _on_lost(self, key: Key) -> None:
         if isinstance(key, int) and self._ahead.pop(key, None) is None:
-            _logger.warning("message %s: its lease ended, and another consumer has got it", key)
+            _logger.warning("message %s: its lease expired, and another consumer has it", key)

@@ -256,7 +256,7 @@ class Line:
 
 def lease_lost(hand: Hand) -> LeaseLostError:
     """The error for a delivery that another consumer has got."""
-    return LeaseLostError(f"{hand}: its lease had ended, and another consumer has got it since")
+    return LeaseLostError(f"{hand}: its lease expired, and another consumer has received it")
 
 
 def _unseen(hand: Hand) -> tuple[Hand, Report]:

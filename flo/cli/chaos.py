@@ -102,5 +102,5 @@ def _why_not_here() -> str:
     if system != "linux":
         return f"flo chaos needs Linux, and this is {system}: run it in a container or a VM"
     if sys.flags.optimize:
-        return "the judges of flo chaos use assert: run it without python -O and PYTHONOPTIMIZE"
+        return "the checkers of flo chaos use assert: run it without python -O and PYTHONOPTIMIZE"
     return ""

@@ -155,7 +155,7 @@ class Context:
                 await ctx.step(print, "book a room")
                 ctx.compensate(print, "cancel the room")
         """
-        mistake = "an undo is a function: ctx.compensate(f, x), not ctx.compensate(f(x))"
+        mistake = "pass a function: ctx.compensate(f, x), not ctx.compensate(f(x))"
         name, work = _work_of(undo, args, keywords, mistake)
         mark = self._mark_of(undo, work)
         registered = saga.Undo(work, self._rules, _function_in(undo))

@@ -128,7 +128,7 @@ class FunctionEndpoint:
                 await send({"type": "lifespan.startup.complete"})
                 await receive()
         except FloError as error:
-            message = f"the functions were not announced: {error}"
+            message = f"the functions were not registered: {error}"
             await send({"type": "lifespan.startup.failed", "message": message})
         else:
             await send({"type": "lifespan.shutdown.complete"})

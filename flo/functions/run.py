@@ -111,7 +111,7 @@ class Run(Generic[Out]):
         while (end := await self._found(persisting, until)).state is None:
             if monotonic() >= until:
                 raise RequestTimeoutError(
-                    f"run {self.id} has not ended within the timeout of {timeout}, and goes on:"
+                    f"run {self.id} has not ended within the timeout of {timeout}, and continues:"
                     f" `flo run show {self.id}` says what it waits for"
                 )
         if end.state != RunState.COMPLETED:

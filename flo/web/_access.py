@@ -104,7 +104,7 @@ async def list_api_keys(request: Request) -> Document:
         Field("allow", Choice(*RIGHTS), "Each permission includes those before it.", REQUIRED),
         Field("namespace", Name(NAMESPACE_BYTES_MAX), "The only one it reaches; without it, all."),
         Field("expires", Span(KEY_TTL_MS_MAX, least_ms=1), "It ends after this time."),
-        Field("keep_open", Flag(), "An open cluster goes on serving clients without a key.", False),
+        Field("keep_open", Flag(), "An open cluster keeps serving clients without a key.", False),
     ),
     answer=record(name=TEXT, key=TEXT, **_CHANGE),
     is_global=True,

@@ -140,7 +140,7 @@ async def _watch(client: FloClient, key: str, place: KvPlace, wait_ms: int) -> K
 
 async def _follow(request: Request) -> Events:
     if request.args["wait"] or request.args["stale"]:
-        raise malformed("events go on until the client leaves: leave out wait and stale")
+        raise malformed("events continue until the client leaves: leave out wait and stale")
     last = request.headers.get(b"last-event-id")
     place = _place_at(cast(int, VERSION.of_text("Last-Event-ID", last))) if last else START
 

@@ -1,4 +1,4 @@
-"""Limits the requests that are under way."""
+"""Limits the requests that are in flight."""
 
 from flo.web._answers import ProblemError
 
@@ -14,10 +14,10 @@ class Load:
     def enter(self, address: str) -> None:
         own = self._counts.get(address, 0)
         if own >= self._address_most:
-            detail = f"{own} requests from this address are under way: send fewer at a time"
+            detail = f"{own} requests from this address are in flight: send fewer at a time"
             raise ProblemError(429, "too_many_requests", detail)
         if self._count >= self._most:
-            detail = f"{self._count} requests are under way: try again later, or another node"
+            detail = f"{self._count} requests are in flight: try again later, or another node"
             raise ProblemError(503, "overloaded", detail)
         self._count += 1
         self._counts[address] = own + 1

@@ -23,7 +23,7 @@ _PROBLEMS = {
 }
 _DENIALS = {
     "401": "The cluster needs an API key, and the request has no valid one.",
-    "403": "The key lacks the right, or the page is from another site.",
+    "403": "The key lacks the permission, or the page is from another site.",
     "429": "Too many wrong keys, or too many requests, from this address.",
 }
 _SCHEME = {

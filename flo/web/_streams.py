@@ -242,7 +242,7 @@ async def read_records(request: Request) -> Document:
         _PARTITION,
         Field("format", Choice("payload", "json"), "With json, the data is the whole record."),
     ),
-    headers=(Field("Last-Event-ID", ID, "Goes on after this id, in place of from and tail."),),
+    headers=(Field("Last-Event-ID", ID, "Resumes after this id, in place of from and tail."),),
     answer=Raw("An event for each record.", (EVENTS,)),
 )
 async def follow(request: Request) -> Events:

@@ -21,10 +21,10 @@ _SCHEDULE = record(
     timezone=TEXT,
     max_concurrent=told(INTEGER, "0 for no limit."),
     paused=FLAG,
-    next_ms=told(nullable(INTEGER), "The next slot; null while it is paused."),
-    last_ms=told(nullable(INTEGER), "The slot that has last started a run."),
+    next_ms=told(nullable(INTEGER), "The next scheduled time; null while it is paused."),
+    last_ms=told(nullable(INTEGER), "The scheduled time that last started a run."),
     last_run=nullable(TEXT),
-    skipped=told(INTEGER, "Slots left out for max_concurrent."),
+    skipped=told(INTEGER, "Scheduled times skipped because of max_concurrent."),
 )
 _CHANGED = record(function=TEXT, changed=told(FLAG, "False if there was nothing to do."))
 

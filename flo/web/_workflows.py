@@ -60,7 +60,7 @@ _RUN = record(
     version=TEXT,
     revision=told(INTEGER, "That of the text which it follows."),
     status=_STATUS,
-    step=told(TEXT, "The present step, or the last one."),
+    step=told(TEXT, "The current step, or the last one."),
     signal=told(nullable(TEXT), "The signal that it waits for."),
     error=nullable(TEXT),
     attributes={"type": "object"},
@@ -179,7 +179,9 @@ async def disable_workflow(request: Request) -> Document:
     return {"workflow": request.names[0], "disabled": True}
 
 
-@routes.add("POST /v1/workflows/{workflow}/enable", "Undoes disable.", answer=_SWITCHED)
+@routes.add(
+    "POST /v1/workflows/{workflow}/enable", "Enables a disabled workflow.", answer=_SWITCHED
+)
 async def enable_workflow(request: Request) -> Document:
     await request.client.workflow.enable(request.names[0])
     return {"workflow": request.names[0], "disabled": False}

@@ -135,7 +135,7 @@ def test_the_swap_of_a_link_is_followed_with_the_protocols(authority, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("days", "says"), [({"days": -1}, "ended on"), ({"from_days": 1}, "is not valid before")]
+    ("days", "says"), [({"days": -1}, "expired on"), ({"from_days": 1}, "is not valid before")]
 )
 def test_a_valid_certificate_is_not_given_up_for_one_that_is_not(authority, days, says):
     files = authority.server(days=2)

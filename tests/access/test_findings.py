@@ -174,7 +174,7 @@ async def test_certificate_ending(tmp_path):
         for days, codes in ((13, ["certificate_ending"]), (15, [])):
             ends = node.authority.server(days=days).ends
             said = await findings(node.nodes, codes, *over_tls(node))
-            assert not codes or f"ends on {ends:%Y-%m-%d %H:%M} UTC" in said
+            assert not codes or f"expires on {ends:%Y-%m-%d %H:%M} UTC" in said
             told = (await scrape(node.nodes)).sum("flo_certificate_expiry_timestamp_seconds")
             assert told == ends.timestamp()
 

@@ -61,7 +61,7 @@ def when(cut):
 def test_the_export_of_a_backup_is_that_of_its_cluster(made, tmp_path):
     file = tmp_path / "all.jsonl"
     ran = flo("export", file, "--from", made.backup)
-    assert ran.stdout.startswith(f"exported {len(made.live):,} objects from the cut of ")
+    assert ran.stdout.startswith(f"exported {len(made.live):,} objects from the restore point of ")
     text = file.read_text()
     assert objects_in(text) == made.live
     header = json.loads(text.partition("\n")[0])
@@ -83,7 +83,7 @@ def test_an_interrupted_export_goes_on_with_its_own_cut(made, tmp_path):
 
     ran = flo("export", file, "--from", made.backup, "--resume", "--at", when(made.last))
     assert ran.exit_code == 2
-    assert "is an export of the cut of" in ran.stderr
+    assert "is an export of the restore point of" in ran.stderr
     file.write_bytes(whole.replace(b', "from_backup": 1', b""))
     ran = flo("export", file, "--from", made.backup, "--resume")
     assert "is an export of a running cluster: leave out --from" in ran.stderr
@@ -107,11 +107,15 @@ def test_mistakes_are_named_and_write_no_file(made, tmp_path):
     for words, code, message in (
         (("export", file, "--from", damaged), 1, snapshot.name),
         (("export", file, "--from", tmp_path), 1, "has no complete backup"),
-        (("export", file, "--from", made.backup, "--at", "2001-01-01"), 1, "has no cut before"),
+        (
+            ("export", file, "--from", made.backup, "--at", "2001-01-01"),
+            1,
+            "has no restore point before",
+        ),
         (("export", file, "--at", "2h ago"), 2, "with --from"),
         (("export", file, "--from", made.backup, "-n", "n" * 300), 2, "namespace"),
         (("import", tmp_path), 1, "has no complete backup"),
-        (("import", file, "--at", "2h ago"), 2, "name its directory"),
+        (("import", file, "--at", "2h ago"), 2, "name the backup"),
         (("import", made.backup, "--partial"), 2, "--partial is for files"),
     ):
         ran = flo(*words)
@@ -163,7 +167,7 @@ async def test_an_interrupted_import_of_a_backup_repeats_nothing(made, tmp_path,
             patch.setattr(_Import, "write", write_a_part)
             ran = await at(nodes, "import", made.backup)
         assert ran.exit_code == 3
-        advised = ran.stderr.partition("the same command goes on, with --at ")[2].split()[0]
+        advised = ran.stderr.partition("the same command resumes it, with --at ")[2].split()[0]
         (taken,) = (await client.queue.dequeue("mail")).messages
         await client.queue.ack("mail", [taken.seq])
         assert (await at(nodes, "import", made.backup, "--at", advised)).exit_code == 0

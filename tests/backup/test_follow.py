@@ -188,7 +188,7 @@ async def test_a_cluster_founded_anew_adds_nothing_to_the_backups_of_the_former(
     async with following(node, backups) as follower:
         await follower.step()
         await node.found_anew()
-        with pytest.raises(BackupError, match="founded anew"):
+        with pytest.raises(BackupError, match="was recreated"):
             await follower.step()
     ran = await node.flo("backup", "create", backups, "--keep", "1s")
     assert ran.exit_code == 1

@@ -174,7 +174,7 @@ async def test_an_emptied_node_that_has_met_nobody_is_no_other_cluster(tmp_path)
 
 def test_founders_are_remembered_that_the_asked_node_has_never_met(tmp_path):
     known = check_founding(["1/0/a", "2/0/b"], ["2/0/b"], tmp_path)
-    with pytest.raises(BackupError, match="founded anew"):
+    with pytest.raises(BackupError, match="was recreated"):
         check_founding(known, ["1/0/c"], tmp_path)
 
 

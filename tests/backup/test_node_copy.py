@@ -89,7 +89,7 @@ async def test_the_most_advanced_copies_are_taken_and_not_changed(original, tmp_
     sources = [original.folder / name for name in ("node-3", "node-2")]
     async with restored(sources, tmp_path, 3) as nodes, client_of(nodes, original.key) as client:
         assert sources_in(nodes.report) == {0: 2, 1: 2, CONTROL: 2}
-        assert "no cut" in nodes.report["notes"][0]
+        assert "not a restore point" in nodes.report["notes"][0]
         assert await has_all(client)
         assert await has_all(client, tag="later")
         await client.kv.put("key-0", b"")

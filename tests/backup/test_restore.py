@@ -153,7 +153,7 @@ async def test_at_takes_the_last_cut_up_to_that_time(old, tmp_path):
         assert await has_all(client)
         assert await client.kv.get("between") is None
     new = ("--data-dir", tmp_path / "b")
-    assert "no cut before" in refusal(old.backups, *new, *at(old.first_ms - 1))
+    assert "no restore point before" in refusal(old.backups, *new, *at(old.first_ms - 1))
     assert flo_json("restore", old.backups, *new, *at(old.last_ms))["at_ms"] == old.last_ms
 
 

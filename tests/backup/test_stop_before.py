@@ -268,4 +268,4 @@ async def test_a_backup_names_the_entry_too(tmp_path, monkeypatch):
     told = await asyncio.to_thread(refusal, *arguments)
     assert "partition 0 cannot be restored: error: a bug (while applying entry " in told
     told = await asyncio.to_thread(refusal, *arguments, "--stop-before", "1:5", exit_code=2)
-    assert "choose a cut with --at" in told
+    assert "choose a restore point with --at" in told

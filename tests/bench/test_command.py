@@ -146,7 +146,7 @@ async def test_a_key_that_could_not_clean_up_is_refused_first(tmp_path: Path) ->
         for more, code, advice in (
             ((), 3, "Give it with FLO_KEY"),
             (("--key", key), 2, "name its namespace with --namespace"),
-            (("--key", key, "-n", "shop", "--operations", "enqueue"), 2, "the right admin"),
+            (("--key", key, "-n", "shop", "--operations", "enqueue"), 2, "admin permission"),
         ):
             refused = await asyncio.to_thread(flo, *run, *more)
             assert (refused.exit_code, refused.stdout) == (code, "")

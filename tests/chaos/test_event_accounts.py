@@ -111,7 +111,7 @@ def test_judge_allows_the_unanswered_at_most_once(stored: str, verdict: str) -> 
 def test_judge_notices_an_overfull_lane() -> None:
     full = [(BEGIN, "0/a"), (BEGIN, "1/b"), (BEGIN, "0/c")]
     assert judge_lanes([*full, (END, "0/a"), (BEGIN, "0/d")]) == 2
-    with pytest.raises(Violation, match="lane 0 has 3 runs"):
+    with pytest.raises(Violation, match="concurrency key 0 has 3 runs"):
         judge_lanes([*full, (END, "1/b"), (BEGIN, "0/d")])
 
 

@@ -139,7 +139,7 @@ async def test_key_and_certificates_reach_the_loads_but_no_report(tmp_path, monk
         given += ["--tls-ca", authority.path, "--tls-cert", own.certificate, "--tls-key", own.key]
         given = ["chaos", *map(str, given), "--key"]
         done = await asyncio.to_thread(CliRunner().invoke, main, [*given, weak.key])
-        assert (done.exit_code, "the right admin" in done.output) == (3, True), done.output
+        assert (done.exit_code, "admin permission" in done.output) == (3, True), done.output
         done = await asyncio.to_thread(CliRunner().invoke, main, [*given, ROOT_KEY])
         assert done.exit_code == 0, done.output
         assert str(own.key) in plans[0].arguments

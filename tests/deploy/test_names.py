@@ -82,7 +82,7 @@ def test_a_node_that_is_not_in_the_list_joins_it(on, host_name, members, listen,
 
 @pytest.mark.parametrize("members", ["db.east:1,db.west:1,other:1", "db:1,db:2,other:1"])
 def test_a_name_that_fits_several_entries_is_refused(on, members):
-    with pytest.raises(ConfigError, match=r"fits several nodes \(1=db\S+, 2=db\S+\): .*--id"):
+    with pytest.raises(ConfigError, match=r"matches several nodes \(1=db\S+, 2=db\S+\): .*--id"):
         on("db", members)
 
 

@@ -73,8 +73,8 @@ async def jobs(client, handler, _limit_s, hooks=None):
 
 KINDS = [queue, stream, action, function, jobs]
 LOST = {
-    queue: "its lease had ended",
-    stream: "its lease had ended",
+    queue: "its lease expired",
+    stream: "its lease expired",
     action: "the report was not accepted",
     function: "WARNING.* run ",
     jobs: "was taken away",

@@ -199,7 +199,7 @@ class Backup(Script):
         made = yield wire.CutMake(with_digests)
         if _has_failed(made):
             met["cut refused"] += made is not None
-            met["two cuts at once"] += made is not None and "another cut" in made.message
+            met["two cuts at once"] += made is not None and "another restore point" in made.message
             return False
         self.ledger.marks += made.marks
         if restored.replicas.keys() != {each.partition for each in made.marks}:

@@ -146,7 +146,7 @@ def test_two_directories_have_two_incarnations(tmp_path: Path) -> None:
     [
         (
             FoundingParameters(parse_members("1=a:1@east,2=b:1@west")),
-            "node ids differs: .* founded with 1, 2, 10, this start gives 1, 2",
+            "node ids differs: .* bootstrapped with 1, 2, 10, this start gives 1, 2",
         ),
         (FoundingParameters(THREE, replication=2), "replication differs: .* 3, this start gives 2"),
         (FoundingParameters(THREE, partition_count=9), "partition count differs: .* 8, .* 9"),

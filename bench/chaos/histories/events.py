@@ -44,7 +44,9 @@ def judge_lanes(ledger: Sequence[Line]) -> int:
             inside[lane] += 1 if book == BEGIN else -1
             filled += book == BEGIN and inside[lane] == LANE_PLACES
             if not 0 <= inside[lane] <= LANE_PLACES:
-                raise Violation(f"lane {lane} has {inside[lane]} runs at the {book} of {entry}")
+                raise Violation(
+                    f"concurrency key {lane} has {inside[lane]} runs at the {book} of {entry}"
+                )
     return filled
 
 

@@ -40,7 +40,7 @@ def explain(search: Search) -> str:
         f" {wrong} (from {wrong.start} to {wrong.end})",
         "All calls that ended before it can be put in order. Then the key is: "
         + "; or ".join(states),
-        f"The calls from the last moment at which none was under way{left_out}:",
+        f"The calls from the last moment at which none was in flight{left_out}:",
         table(shown),
     ]
     unused = [

@@ -84,7 +84,7 @@ def checks(subject: str, rounds: Iterable[Round]) -> list[Check]:
         return [Check(subject, CLAIM, "", Status.INCONCLUSIVE, why)]
     phase, wait = max(judged, key=lambda x: (x[1].seconds - x[1].allowance_s) / x[0].bound_s)
     evidence = (
-        f"{len(judged)} of {len(phases)} phases judged; worst wait {wait.seconds:.1f} s, with a"
+        f"{len(judged)} of {len(phases)} phases checked; worst wait {wait.seconds:.1f} s, with a"
         f" bound of {phase.bound_s:.1f} s and an allowance of {wait.allowance_s:.1f} s"
     )
     late = [_explained(*each) for each in judged if is_late(each[0])]

@@ -115,7 +115,7 @@ class Events(Load):
             judge_book(book, set(keys), ledger.books[book].elements())
         found = [*self._findings(filled), self._judge_slots(), *self._judge_files()]
         if not filled:
-            raise TooLittle("no lane was ever full")
+            raise TooLittle("no concurrency limit was ever reached")
         return [Check(self.name, claim, evidence) for claim, evidence in found]
 
     async def _deploy(self, client: FloClient) -> None:
@@ -141,7 +141,7 @@ class Events(Load):
                 group.create_task(self._stories.tell(story, _PAUSE_S))
             await self._schedules_go_on()
             with suppress(AssertionError):  # The judge says what is wrong, or too little.
-                await eventually("a lane is filled", self._was_filled)
+                await eventually("a concurrency limit is reached", self._was_filled)
             await self._stories.close()
             reading.cancel()
 
@@ -191,7 +191,7 @@ class Events(Load):
             return is_idle and has_all and lines == len(self._ledger.lines)
 
         try:
-            await eventually("all runs end, and their posts are delivered", is_at_rest)
+            await eventually("all runs end, and their outbox writes are delivered", is_at_rest)
         except AssertionError:
             if not is_idle:  # Otherwise the judge says which lines are missing.
                 raise
@@ -233,7 +233,7 @@ class Events(Load):
                 "An event ends the waits that it matches, and cancels the run that it names.",
                 f"{2 * ended['pay']:,} waits ended, {ended['withdraw']:,} runs cancelled",
             ),
-            ("No lane has more runs than places.", f"a lane was filled {filled:,} times"),
+            ("No concurrency key exceeds its limit.", f"a limit was reached {filled:,} times"),
             (
                 "Each workflow runs its actions once, and ends with their results.",
                 f"{len(told['order']):,} workflows with a signal",
@@ -262,8 +262,8 @@ class Events(Load):
             judge_book(function, found.keys(), runs.elements())
             ran += found.values()
         ahead = sum(slot_ms > now_ms for slot_ms in ran)
-        evidence = f"{len(ran):,} slots of {len(shop.scheduled)} schedules"
-        claim = "No slot of a schedule runs twice, and each schedule goes on after the faults."
+        evidence = f"{len(ran):,} scheduled times of {len(shop.scheduled)} schedules"
+        claim = "No scheduled time runs twice, and each schedule continues after the faults."
         return claim, evidence + (f", {ahead:,} by clocks that were ahead" if ahead else "")
 
     def _judge_files(self) -> list[tuple[str, str]]:

@@ -65,7 +65,7 @@ async def has_no_posts(cluster: Subject) -> bool:
 async def wait_for_posts(cluster: Subject) -> None:
     """Unless the cluster is somebody's, whose other users may never leave it without posts."""
     if cluster.data_directories:
-        await eventually("all posts are delivered", lambda: has_no_posts(cluster))
+        await eventually("all outbox writes are delivered", lambda: has_no_posts(cluster))
 
 
 def read_copies(
@@ -96,7 +96,7 @@ def read_copies(
                 posts.append((file, post))
     for file, post in posts:
         if post[1] == namespace and any(each in marks for each in post if isinstance(each, bytes)):
-            raise Violation(f"{file} has a post left: {post}")
+            raise Violation(f"{file} has an outbox write left: {post}")
     lacking = set(range(cluster.partitions)) - {each.partition for each in copies}
     assert not (copies and lacking), f"no node has files of the partitions {sorted(lacking)}"
     return copies

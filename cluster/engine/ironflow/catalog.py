@@ -10,7 +10,7 @@ from cluster.engine.ironflow.calls import Rest, Route, Socket, Watch
 ANY = "*"
 """The verb of a whole group of REST routes."""
 WEBSOCKET = "WebSocket"
-ONE_RIGHT = "a key has one right, in one environment or in all; see `flo key create --help`"
+ONE_RIGHT = "a key has one permission, in one environment or in all; see `flo key create --help`"
 
 _PART = re.compile(r"\{[^}]*\}")
 

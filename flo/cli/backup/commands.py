@@ -92,7 +92,8 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
                 " `flo backup check --replay` cannot compare all partitions"
             )
         document = _document(cut)
-        text = f"backed up the cut of {moment(cut.at_ms)} to {cut.path.parent}, {size(_bytes(cut))}"
+        text = f"backed up the restore point of {moment(cut.at_ms)} to {cut.path.parent}"
+        text += f", {size(_bytes(cut))}"
         text += f"; deleted {deleted} older" * bool(deleted)
         output.print_result(
             {**document, "deleted_sets": deleted}, escaped(text), settings.output_format
@@ -215,7 +216,8 @@ class _Teller:
         self._told.clear()
         self._meter.restart()
         kind = "log" if cut.previous else f"snapshots in {cut.path.parent}"
-        text = f"cut of {moment(cut.at_ms).partition(' (')[0]}: {size(_bytes(cut))} of {kind}"
+        at = moment(cut.at_ms).partition(" (")[0]
+        text = f"restore point of {at}: {size(_bytes(cut))} of {kind}"
         output.print_result(_document(cut), escaped(text), self._format)
         output.flush()
 

@@ -20,7 +20,7 @@ from flo.cli.backup.shared import DIRECTORY, Meter, at_option, fail, failures, s
 from flo.cli.common import output
 from flo.cli.common.settings import Settings, global_options, pass_settings
 
-ADVICE = "Fetch it again from another copy, or choose an earlier cut with --at"
+ADVICE = "Fetch it again from another copy, or choose an earlier restore point with --at"
 _FAULTS_MAX = 20
 
 
@@ -46,7 +46,7 @@ def list_sets(settings: Settings, directory: Path) -> None:
         ]
     for each in found:
         if is_lost(each[-1]):
-            warn(f"{each[-1]} is missing, so that cut is not listed")
+            warn(f"{each[-1]} is missing, so that restore point is not listed")
     if settings.output_format == "json":
         names = ("set", "first_ms", "last_ms", "cuts", "bytes")
         output.print_json({"sets": [dict(zip(names, each, strict=True)) for each in sets]})
@@ -55,7 +55,7 @@ def list_sets(settings: Settings, directory: Path) -> None:
         (name, moment(first), moment(last), cuts, size(nbytes))
         for name, first, last, cuts, nbytes in sets
     ]
-    header = ("SET", "FIRST CUT", "LAST CUT", "CUTS", "SIZE")
+    header = ("SET", "FIRST", "LAST", "RESTORE POINTS", "SIZE")
     output.print_table(header, rows, align=("<", "<", "<", ">", ">"), shorten=False)
 
 
@@ -95,7 +95,7 @@ def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) 
             raise BackupError(f"what was checked in {directory} was deleted meanwhile: check again")
     cuts, last_ms = sum(map(len, sets)), time_of(sets[-1][-1])
     document = {"sets": len(sets), "cuts": cuts, "bytes": nbytes, "last_ms": last_ms}
-    text = f"intact: {cuts:,} cut{'s' * (cuts > 1)}, the last of {moment(last_ms)}"
+    text = f"intact: {cuts:,} restore point{'s' * (cuts > 1)}, the last of {moment(last_ms)}"
     text += f"; replayed, and equal to the nodes' states at {len(compared):,} of them" * replay
     document["compared_cuts"] = len(compared)
     output.print_result(document, text, settings.output_format)

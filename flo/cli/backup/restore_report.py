@@ -17,8 +17,9 @@ _SECRET_FILE = "/etc/flo/secret"
 _NEXT = "Keep your other settings, such as access and TLS, and back up into a new directory."
 _OPEN = "Clients need no key: the data has none that is required."
 _NO_CUT = (
-    "This is no cut: each partition ends where its copy does, so later writes are lost, and what"
-    " one partition had sent to another, such as a step of a run, may be missing or happen again."
+    "This is not a restore point: each partition ends where its copy does, so later writes are"
+    " lost, and what one partition had sent to another, such as a step of a run, may be missing"
+    " or happen again."
 )
 
 
@@ -53,11 +54,11 @@ def _row(copy: "Reach") -> tuple[object, ...]:
 
 
 def _summary(report: "Report") -> str:
-    what = f"the cut of {moment(report.at_ms)}" if report.manifest else "the nodes' copies"
+    what = f"the state of {moment(report.at_ms)}" if report.manifest else "the nodes' copies"
     text = f"restored {what}: {_counted(report.partitions, 'partition')}"
     text += f", {_counted(report.replication, 'replica')} of each"
     if report.objects is not None:
-        text += f"; {_counted(report.objects, 'object')} placed anew"
+        text += f"; {_counted(report.objects, 'object')} repartitioned"
     if report.dropped_runs:
         text += f", {_counted(report.dropped_runs, 'run')} left out"
     return text

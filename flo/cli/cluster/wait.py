@@ -160,7 +160,7 @@ async def follow(settings: Settings, follower: Follower) -> bool:
     finally:
         progress.clear()
     message = (
-        f"not done after {span(round(settings.timeout_ms))}: {left.text}. The nodes go on;"
+        f"not done after {span(round(settings.timeout_ms))}: {left.text}. The nodes continue;"
         " `flo doctor` tells what holds them up"
     )
     if settings.output_format == "json":

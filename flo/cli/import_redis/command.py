@@ -86,7 +86,7 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
             each_key.run(routes | _routes(source, selection, patient=True), comparing=True)
             return _print_result(settings, address, ledger)
     except KeyboardInterrupt:
-        echo("flo: not all is imported: the same command goes on", err=True)
+        echo("flo: the import is incomplete: the same command resumes it", err=True)
         return EXIT_INTERRUPTED
     except sqlite3.OperationalError as error:
         code, message = "NO_TEMPORARY_FILE", f"cannot list the keys in TMPDIR: {error}"

@@ -68,7 +68,7 @@ def watch_keys(settings: Settings, key: str | None, **options: Unpack[_WatchOpti
     \b
     JSON: {"key", "value", "version", "position"} on a line for each; {"key", "deleted": true,
       "version", "position"}; {"compacted": true, "position"} if some changes are no longer known,
-      and all present keys follow
+      and all current keys follow
 
     \b
     Example: flo kv watch --prefix config/
@@ -98,7 +98,7 @@ def _print_change(settings: Settings, change: KVChange) -> None:
         output.print_json(_fields(change))
     elif change.compacted:
         echo(
-            "flo: some changes are no longer known: all present keys follow, and those that do not"
+            "flo: some changes are no longer known: all current keys follow, and those that do not"
             " are gone",
             err=True,
         )

@@ -198,7 +198,7 @@ def accept(settings: Settings, run_id: str, step: int, reason: str) -> None:
     """Accept the stored STEP for which a run is blocked.
 
     flo run show has the number. Code that asks for the step with other arguments gets its result.
-    If the code does not ask for it, the run goes on without it and the stored steps after it.
+    If the code does not ask for it, the run continues without it and the stored steps after it.
 
     \b
     JSON: {"id", "accepted"}

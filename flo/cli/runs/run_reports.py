@@ -111,6 +111,6 @@ async def _ended(client: FloClient, run_id: str) -> RunDetails:
             return run
         if timeout is not None:
             why = await read_reasons(client, run)
-            for line in (f"waiting for {run_id}, which goes on after Ctrl-C", *why):
+            for line in (f"waiting for {run_id}, which continues after Ctrl-C", *why):
                 echo(f"flo: {line}", err=True)
         timeout = None

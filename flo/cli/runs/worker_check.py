@@ -55,6 +55,6 @@ def _print(report: CheckReport, namespace: str) -> None:
     for run in report.problems:
         echo(escaped(f"{run.id} of {run.function} {_PHRASES[run.verdict]}: {run.reason}"))
     fitting = report.checked - len(report.problems)
-    echo(f"{fitting:,} of {report.checked:,} open runs in namespace {namespace!r} fit this code")
+    echo(f"{fitting:,} of {report.checked:,} open runs in namespace {namespace!r} match this code")
     if report.unmarked:
         echo(f"{report.unmarked:,} have steps from before 0.13, whose arguments are not compared")

@@ -79,7 +79,7 @@ def export_command(
     if resume and (force or to_stdout):
         raise click.UsageError("--resume needs a file, and no --force")
     if at is not None and backup is None:
-        raise click.UsageError("--at chooses a cut of a backup: name its directory with --from")
+        raise click.UsageError("--at chooses a restore point: name the backup with --from")
     if not (resume or to_stdout):
         export_file.check_new(file, force=force)
     job = _Job(settings, file, scope, resume=resume, force=force)
@@ -161,13 +161,13 @@ class _Job:
             return EXIT_FAILED
         finally:
             if not is_whole:
-                echo(f"flo: {file} is not complete: --resume goes on with it", err=True)
+                echo(f"flo: {file} is not complete: --resume continues it", err=True)
         document = {"file": str(file), "objects": count, "bytes": size}
         written = scope if begun is None else begun.scope
         # Shows the scope, so that a partial export is not mistaken for a full backup.
         text = f"exported {count:,} objects" + f" of {written}" * (written != Scope())
         if origin.cut_ms is not None:
-            text += f" from the cut of {moment(origin.cut_ms)}"
+            text += f" from the restore point of {moment(origin.cut_ms)}"
         output.print_result(document, text, self._settings.output_format)
         return EXIT_OK
 
@@ -185,8 +185,8 @@ class _Job:
             raise click.UsageError(f"{file} is an export of a running cluster: leave out --from")
         if begun.cut_ms is not None and begun.cut_ms != cut_ms:
             raise click.UsageError(
-                f"{file} is an export of the cut of {moment(begun.cut_ms)}: name a backup that has"
-                " it with --from, and no --at"
+                f"{file} is an export of the restore point of {moment(begun.cut_ms)}: name a"
+                " backup that has it with --from, and no --at"
             )
 
 

@@ -31,7 +31,7 @@ def check_new(path: Path, *, force: bool) -> None:
         raise click.UsageError(f"{path} is a directory: name a file in it")
     if path.exists() and not force:
         raise click.UsageError(
-            f"{path} exists: --resume goes on with an interrupted export, --force replaces it"
+            f"{path} exists: --resume continues an interrupted export, --force replaces it"
         )
     if not path.parent.is_dir():
         raise click.UsageError(f"there is no directory {path.parent}: make it first")
@@ -53,14 +53,14 @@ def reopen(path: Path) -> tuple[BinaryIO, Begun | None]:
     try:
         file = path.open("r+b")
     except FileNotFoundError as error:
-        raise click.UsageError(f"there is no {path} to go on with: leave out --resume") from error
+        raise click.UsageError(f"there is no {path} to resume: leave out --resume") from error
     except OSError as error:
-        raise click.UsageError(f"cannot go on with {path}: {error.strerror}") from error
+        raise click.UsageError(f"cannot resume {path}: {error.strerror}") from error
     try:
         begun, end = _read(file)
     except Malformed as error:
         file.close()
-        raise click.UsageError(f"cannot go on with {path}: {error}") from error
+        raise click.UsageError(f"cannot resume {path}: {error}") from error
     file.seek(end)
     file.truncate()
     return file, begun
@@ -91,7 +91,7 @@ def _read(file: BinaryIO) -> tuple[Begun | None, int]:
     try:
         after = parse_line(last)
     except Malformed as error:
-        raise Malformed(f"line {count + 1}: {error}. Cut the file before it") from error
+        raise Malformed(f"line {count + 1}: {error}. Truncate the file before it") from error
     if after.get("type") == END:
         return Begun(cluster_id, scope, count - 1, None, True, cut_ms), end
     return Begun(cluster_id, scope, count, after, False, cut_ms), end

@@ -28,7 +28,7 @@ from flo.exceptions import FloError, ValidationError
 from flo.export_types import ImportResult
 
 _STEP = 1_000
-_GOES_ON = "flo: not all is imported: the same command goes on"
+_GOES_ON = "flo: the import is incomplete: the same command resumes it"
 
 
 @click.command("import")
@@ -84,7 +84,7 @@ def import_command(
     """
     is_backup = not url and str(file) != STDIN and os.path.isdir(file)
     if at is not None and not is_backup:
-        raise click.UsageError("--at chooses a cut of a backup: name its directory")
+        raise click.UsageError("--at chooses a restore point: name the backup's directory")
     if str(file) == "redis" and len(url) == 1:
         if partial or "client.namespace" in settings.flags:
             raise click.UsageError("--partial and --namespace are for files: see --db and --into")
@@ -212,7 +212,7 @@ def _print_result(settings: Settings, file: Path, result: ImportResult) -> int:
             err=True,
         )
     if result.refused:
-        echo(f"flo: {result.refused:,} objects do not fit to what is there", err=True)
+        echo(f"flo: {result.refused:,} objects conflict with existing data", err=True)
     document = {
         "file": str(file),
         "written": result.written,

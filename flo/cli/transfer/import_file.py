@@ -67,7 +67,7 @@ class ImportFile:
             try:
                 line = self._stream.readline(LINE_BYTES_MAX + 1)
             except (EOFError, gzip.BadGzipFile, zlib.error) as error:
-                raise Malformed(f"the compressed file is cut or damaged: {error}") from error
+                raise Malformed(f"the compressed file is truncated or damaged: {error}") from error
             if len(line) > LINE_BYTES_MAX:
                 raise Malformed(f"it is longer than {LINE_BYTES_MAX} bytes")
             if not line or not line.isspace():
@@ -75,8 +75,8 @@ class ImportFile:
 
 
 CUT = (
-    "the file ends without its last line, so it was cut: `flo export --resume` completes it,"
-    " --partial takes what is there"
+    "the file ends without its last line, so it is truncated: `flo export --resume` completes"
+    " it, --partial takes what is there"
 )
 
 

@@ -112,7 +112,7 @@ class Company:
         self._screen.say(child.obituary())
         if all(each.ended for each in self._children):
             raise UpError("all nodes have ended")
-        self._screen.say("  The others go on. To start it again, in another terminal:")
+        self._screen.say("  The others keep running. To start it again, in another terminal:")
         self._screen.say(f"  {child.command}")
 
     async def _look(self, client: FloClient) -> None:
@@ -148,7 +148,7 @@ class Company:
         say(f"console: http://{self._children[0].address}/")
         say(f"Ironflow's SDKs: {_ironflow_urls(self._children)}")
         if self._secret is not None:
-            say(f"all rights, once there are keys: --secret-file {shlex.quote(str(self._secret))}")
+            say(f"full access, once there are keys: --secret-file {shlex.quote(str(self._secret))}")
         say("Ctrl-C stops all nodes and keeps the data.")
 
 

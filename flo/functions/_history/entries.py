@@ -217,7 +217,7 @@ def _end_entry(history: History, end: End, what: str) -> RunEntry:
 
 def _subject(step: Step) -> str:
     name = text_of(step.name.removeprefix(COMPENSATE))
-    subject = "The undo" if _is_undo(step) else _SUBJECTS.get(step.kind, "The step")
+    subject = "The compensation" if _is_undo(step) else _SUBJECTS.get(step.kind, "The step")
     is_unnamed = not name or (step.kind == StepKind.SLEEP and name == "sleep")
     return subject if is_unnamed else f"{subject} '{name}'"
 

@@ -58,7 +58,7 @@ def reasons(run: RunDetails) -> list[str]:
     if blocked := _blocked(run):
         found.append(f"It is blocked: {blocked}")
         found.append(
-            "It keeps its attempts, and goes on when a worker has code that can replay it. To give"
+            "It keeps its attempts, and resumes when a worker has code that can replay it. To give"
             f" it up: flo run cancel {status.id}"
         )
     elif status.state == "delayed" and status.due_ms:

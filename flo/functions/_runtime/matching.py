@@ -108,10 +108,10 @@ class Matcher:
 
     def reason(self, mismatch: Mismatch) -> str:
         effect = (
-            "gives the code its result" if mismatch.family == DIFFERS else "lets the code go on"
+            "gives the code its result" if mismatch.family == DIFFERS else "lets the code continue"
         )
         return (
-            f"{mismatch.text}. Deploy code that fits, keep the old steps for old runs with"
+            f"{mismatch.text}. Deploy matching code, keep the old steps for old runs with"
             f" ctx.version, or accept the stored step, which {effect}:"
             f" flo run accept {format_id(self._run)} {mismatch.number}"
         )

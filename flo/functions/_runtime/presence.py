@@ -52,7 +52,9 @@ class Presence:
                     is_known = True
             except FloError as error:
                 if not is_cut_off:
-                    _logger.warning("the cluster takes no heartbeat; the worker goes on: %s", error)
+                    _logger.warning(
+                        "the cluster takes no heartbeat; the worker continues: %s", error
+                    )
                 is_cut_off = True
             else:
                 is_cut_off = False

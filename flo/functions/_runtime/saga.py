@@ -178,12 +178,12 @@ class Rollback(Replay):
                 await steps.step(self, steps.Place(UNDO + key, name, _STEP), work, _NO_RESULT, own)
             except StepError as failure:
                 if is_new:
-                    _logger.error("run %s: the undo %s", format_id(self.task.run), failure)
+                    _logger.error("run %s: the compensation %s", format_id(self.task.run), failure)
         return Ending(Next.COMPLETE)
 
 
 def _lack_of(undo: bytes, error: bytes) -> str:
     return (
-        f"its rollback needs the undo {text_of(undo)!r}, and the code does not come to that"
+        f"its rollback needs the compensation {text_of(undo)!r}, and the code does not reach that"
         f" ctx.compensate. The run has failed with {text_of(error)}"
     )

@@ -59,7 +59,7 @@ def flaw_of_signature(given: str, key: str, body: bytes, now_s: float) -> str | 
     if not (time.isascii() and time.isdigit() and len(time) < 20):
         return "the signature has no time"
     if not hmac.compare_digest(given.encode(), signature(key, body, int(time)).encode()):
-        return "the signature does not fit the key"
+        return "the signature does not match the key"
     if abs(now_s - int(time)) > SIGNED_WITHIN_S:
         return f"the signature's time is off by more than {SIGNED_WITHIN_S} s: compare the clocks"
     return None

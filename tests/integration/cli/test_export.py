@@ -79,7 +79,7 @@ def test_nothing_is_overwritten_without_being_asked(live: Live, tmp_path: Path) 
     path.write_text("mine")
     refused = live("export", str(path))
     assert refused.exit_code == 2
-    assert "--resume goes on with an interrupted export, --force replaces it" in refused.stderr
+    assert "--resume continues an interrupted export, --force replaces it" in refused.stderr
     assert path.read_text() == "mine"
     assert live.json("export", str(path), "--force") == {
         "file": str(path),
@@ -127,4 +127,4 @@ def test_a_full_disk_is_told(filled: Live) -> None:
     refused = filled("export", "/dev/full", "--force")
     assert refused.exit_code == 3
     assert "cannot write /dev/full: No space left on device" in refused.stderr
-    assert "--resume goes on with it" in refused.stderr
+    assert "--resume continues it" in refused.stderr

@@ -107,7 +107,7 @@ def test_what_is_wrong_is_told_with_its_line(written: Written) -> None:
         written.data(one, {**two, "key": "a\x00b"}): "line 3: 'key' contains a NUL",
         written.data(one, {**two, "key": "k" * 4090}): "line 3: namespace and name have more than",
         good + good: "line 5: it stands behind the end",
-        gzip.compress(good)[:-12]: "the compressed file is cut or damaged",
+        gzip.compress(good)[:-12]: "the compressed file is truncated or damaged",
         written.data().replace(b'"format": 1', b'"format": 9'): "this program knows 1",
     }
     for data, message in cases.items():
@@ -181,6 +181,6 @@ def test_what_no_node_takes_is_named(written: Written) -> None:
     refused = written.bring(written.data(written.key("_flo:mine")))
     assert refused.exit_code == 3
     assert "'_flo:mine': names that begin with this are reserved" in refused.stderr
-    assert "goes on" not in refused.stderr
+    assert "resumes it" not in refused.stderr
     refused = written.bring(written.data(written.key("large", "v" * ((1 << 20) + 1))))
     assert "'large': value of 1048577 bytes: at most 1048576" in refused.stderr

@@ -113,7 +113,7 @@ async def test_the_client(live_cluster, flo_namespace):
         with pytest.raises(flo.BadRequestError, match="requires an idempotency key"):
             await workflow.start("gate")
         run_id = await workflow.start("gate", None, flo.WorkflowStartOptions(idempotency_key="k"))
-        with pytest.raises(flo.RequestTimeoutError, match="goes on"):
+        with pytest.raises(flo.RequestTimeoutError, match="continues"):
             await workflow.wait(run_id, timeout_ms=20)
         assert "completed_at" not in await workflow.status(run_id)
         with pytest.raises(flo.NotFoundError):

@@ -244,7 +244,7 @@ async def test_a_rollback_waits_for_the_code_of_an_undo(node, client):
         await in_state(run, "waiting")
     await run.send("go")
     async with node.serve(release(has_undo=False)):
-        assert "the undo 'recall'" in (await is_blocked(run)).blocked
+        assert "the compensation 'recall'" in (await is_blocked(run)).blocked
     assert undone == []
     node.serve(release(has_undo=True))
     assert "returned" in await error_of(run)

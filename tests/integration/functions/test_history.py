@@ -187,6 +187,6 @@ async def test_a_rollback_is_in_the_history(node, client, app):
     await error_of(run := await client.start(trip))
     undone = [(it.type, it.summary) for it in await run.history() if "saga" in it.type]
     assert undone == [
-        ("saga.compensation.started", "The undo 'refund' began"),
-        ("saga.compensation.completed", "The undo 'refund' completed"),
+        ("saga.compensation.started", "The compensation 'refund' began"),
+        ("saga.compensation.completed", "The compensation 'refund' completed"),
     ]

@@ -39,7 +39,7 @@ async def test_a_key_is_one_run_however_the_function_is_named(node, client, app)
     first = await client.start(job, Order("7", 1), key="k")
     again = await client.start("double", {"id": "8", "amount": 5}, key="k")
     assert (first.id, first.existed, again.existed) == (again.id, False, True)
-    with pytest.raises(TimeoutError, match="goes on"):
+    with pytest.raises(TimeoutError, match="continues"):
         await first.result("10ms")
     node.serve(app)
     assert await first.result() == Order("7", 2)

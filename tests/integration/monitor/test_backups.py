@@ -124,7 +124,7 @@ async def test_the_way_out_of_a_lost_majority(three: Watched, tmp_path: Path, so
 
     async def is_told() -> bool:
         found[:] = await three.findings("no_leader") or ()
-        return len(found) == 1 and "if they are lost for good" in found[0]["advice"]
+        return len(found) == 1 and "if they are lost permanently" in found[0]["advice"]
 
     found: list[dict] = []
     await eventually("the way out is told", is_told)

@@ -93,7 +93,7 @@ async def test_no_leader(three: Watched, caplog: pytest.LogCaptureFixture) -> No
             "the log has its code",
         )
         assert found["advice"] == (
-            "start node 2 or 3; if they are lost for good, stop the other nodes and make a new"
+            "start node 2 or 3; if they are lost permanently, stop the other nodes and make a new"
             " cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup, or the data"
             " directories that are left"
         )
@@ -213,7 +213,7 @@ async def test_disk_filling(one: Watched, monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr("cluster.monitor.disk.EVERY_S", 0.01)
     monkeypatch.setattr(os, "statvfs", statvfs)
     await one.start(1)
-    async with one.finding("disk_filling", "is full in 3 hours at the present rate") as found:
+    async with one.finding("disk_filling", "is full in 3 hours at the current rate") as found:
         assert re.search(r"has [\d.]+ KiB of state, 512.0 KiB of log", found["sentence"])
         for command in re.findall(r"`flo (.*?)`", found["advice"]):
             assert (await one.flo(*command.split())).exit_code == 0

@@ -54,10 +54,12 @@ def test_a_bad_url_is_refused(url, mistake):
 def test_a_signature_holds_for_its_key_body_and_time():
     signed = signature("key", b"body", 1000)
     assert flaw_of_signature(signed, "key", b"body", 1300) is None
-    assert "does not fit" in flaw_of_signature(signed, "other", b"body", 1000)
-    assert "does not fit" in flaw_of_signature(signed, "key", b"other", 1000)
-    assert "does not fit" in flaw_of_signature(signed.replace("1000", "1001"), "key", b"body", 1000)
-    assert "does not fit" in flaw_of_signature("t=1,v1=é", "key", b"body", 1)
+    assert "does not match" in flaw_of_signature(signed, "other", b"body", 1000)
+    assert "does not match" in flaw_of_signature(signed, "key", b"other", 1000)
+    assert "does not match" in flaw_of_signature(
+        signed.replace("1000", "1001"), "key", b"body", 1000
+    )
+    assert "does not match" in flaw_of_signature("t=1,v1=é", "key", b"body", 1)
     for now in (699, 1301):
         assert "clocks" in flaw_of_signature(signed, "key", b"body", now)
     for given in ("v1=1", "t=²", "t=" + "9" * 5000):

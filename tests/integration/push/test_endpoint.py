@@ -78,7 +78,7 @@ async def test_a_missing_or_wrong_key_names_the_remedy(client, app, port):
         assert "calls are unsigned" in error
         assert "`flo secret set IRONFLOW_SIGNING_KEY`" in error
         await set_key(client, "another")
-        assert "does not fit the key" in await error_of(await client.start("job"))
+        assert "does not match the key" in await error_of(await client.start("job"))
         await set_key(client)
         assert await client.call("job", timeout=PATIENCE_S) == "done"
 

@@ -245,7 +245,7 @@ def test_a_healthy_partition_is_no_problem() -> None:
         (0, (1,), (2, 3), "nodes 2 and 3 are unreachable, 2 of 3 replicas are needed"),
         (1, (2,), (1,), "node 1 is unreachable, 2 of 2 replicas are needed"),
         (3, (1, 2), (3,), "node 3 led it and is unreachable, the others elect a new one"),
-        (0, (1, 2), (3,), "an election is under way"),
+        (0, (1, 2), (3,), "an election is in progress"),
     ],
 )
 def test_why_a_partition_has_no_leader(

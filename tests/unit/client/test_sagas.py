@@ -104,7 +104,7 @@ def test_a_failing_undo_has_its_own_attempts_and_the_rest_still_run(agency, capl
     sleeper, refund, cancel = ended.steps[-3:]
     assert "ctx is used inside a step" in sleeper.error
     assert (refund.name, refund.error, cancel.status) == ("refund", "OSError: gone", "done")
-    assert caplog.text.count("the undo refund failed") == 1
+    assert caplog.text.count("the compensation refund failed") == 1
 
 
 @pytest.mark.parametrize("then", ["returns", "raises", "steps", "posts", "checkpoint", "hangs"])

@@ -201,7 +201,7 @@ async def test_a_handler_whose_lease_is_lost_is_cancelled(
     assert isinstance(event.error, LeaseLostError)
     assert not handler.running
     assert not setup.group.reports, "it is another one's"
-    assert "another consumer has got it" in caplog.text
+    assert "another consumer has it" in caplog.text
 
 
 async def test_what_was_done_too_late_is_logged(
@@ -212,7 +212,7 @@ async def test_what_was_done_too_late_is_logged(
     with caplog.at_level(logging.WARNING, "flo.worker"):
         async with setup.working(Handler()):
             await setup.until_settled(1)
-    assert "record 1-0: its lease had ended" in caplog.text
+    assert "record 1-0: its lease expired" in caplog.text
 
 
 async def test_what_comes_back_to_a_busy_worker_is_not_begun_twice(setup: Setup) -> None:

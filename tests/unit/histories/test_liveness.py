@@ -37,7 +37,7 @@ def test_the_bound_grows_with_round_trip_and_sync():
 def test_steady_commits_pass():
     check = check_of(measured(phase(), writes(), []))
     assert check.status is Status.GOOD
-    assert "1 of 1 phases judged; worst wait 0.1 s, with a bound of 2.8 s" in check.evidence
+    assert "1 of 1 phases checked; worst wait 0.1 s, with a bound of 2.8 s" in check.evidence
 
 
 @pytest.mark.parametrize("are_refused", [False, True])
@@ -73,7 +73,7 @@ def test_a_stall_without_a_majority_passes():
     without = measured(phase(has_majority=False), writes((10, 99)), [])
     check = check_of(measured(phase(), writes(), []), without)
     assert (check.status, without.worst.seconds) == (Status.GOOD, 10)
-    assert check.evidence.startswith("1 of 2 phases judged")
+    assert check.evidence.startswith("1 of 2 phases checked")
 
 
 @pytest.mark.parametrize(

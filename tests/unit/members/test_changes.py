@@ -135,5 +135,5 @@ def test_force_passes_over_an_old_node_that_is_away_and_ends_a_hold():
 def test_notes_tell_who_votes():
     assert "each partition has one voter" in notes_of(founded("---"), wire.SET, 0, 2)
     assert "only keeps a copy" in notes_of(founded("----"), wire.SET, 0, 4)
-    assert "go on voting" in notes_of(founded("---", 2), wire.REBALANCE)
+    assert "keep voting" in notes_of(founded("---", 2), wire.REBALANCE)
     assert not notes_of(founded("---"), wire.REBALANCE)

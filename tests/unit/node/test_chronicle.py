@@ -137,7 +137,7 @@ def test_a_founding_node_names_those_it_waits_for(caplog) -> None:
     node.connect(3)
     node.findings.clear()
     node.change(takes_part=True)
-    assert node.said()[1:] == ["enough nodes are there: the cluster is founded"]
+    assert node.said()[1:] == ["enough nodes are there: the cluster is bootstrapped"]
     assert node.said(31) == []
 
 

@@ -83,7 +83,7 @@ def test_single_node_is_told_to_restore_a_backup() -> None:
 
 def test_the_way_out_is_named_for_the_case_that_the_others_are_lost() -> None:
     last = advice(Path("/data")).how_to_repair().splitlines()[-1]
-    assert last.startswith("If the others are lost for good")
+    assert last.startswith("If the others are lost permanently")
     assert last.endswith("`flo restore DIR --data-dir NEW`")
 
 

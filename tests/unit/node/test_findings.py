@@ -136,7 +136,7 @@ CASES = [
     ),
     (_nodes(away="no answer"), "node_unreachable", "node 3 is unreachable: no answer"),
     (_nodes(apart=(1, 2)), "not_connected", "node 3 has no connection to nodes 1 and 2"),
-    (_partition(0, THREE), "no_leader", "partition 0: no leader: an election is under way"),
+    (_partition(0, THREE), "no_leader", "partition 0: no leader: an election is in progress"),
     (
         _partition(2, THREE[:1], (2, 3)),
         "no_leader",
@@ -234,7 +234,7 @@ CASES = [
     (
         _nodes(vitals=Vitals("/data", "", 5 << 30, 2 << 30, 1 << 20, 0, full_in_s=5 * 3600)),
         "disk_filling",
-        "the disk of node 3 is full in 5 hours at the present rate: 5.0 GiB are free (/data has"
+        "the disk of node 3 is full in 5 hours at the current rate: 5.0 GiB are free (/data has"
         " 2.0 GiB of state, 1.0 MiB of log and 0 bytes of snapshots)",
     ),
     (
@@ -264,12 +264,12 @@ CASES = [
     (
         _nodes(vitals=Vitals(certificate_ends_ms=86_400_000, certificate_left_s=14 * 86_400)),
         "certificate_ending",
-        "the certificate of node 3 ends on 1970-01-02 00:00 UTC",
+        "the certificate of node 3 expires on 1970-01-02 00:00 UTC",
     ),
     (
         _nodes(vitals=Vitals(certificate_ends_ms=1 << 62)),
         "certificate_ended",
-        "the certificate of node 3 ended on an unknown day",
+        "the certificate of node 3 expired on an unknown day",
     ),
     (
         _nodes(vitals=Vitals(certificate_problem="a.key is junk")),

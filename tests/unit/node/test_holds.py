@@ -141,7 +141,7 @@ def test_a_malformed_answer_of_a_peer_is_a_refusal(calm, code, body, more):
         refusal = calm.ask(body)
         assert isinstance(refusal, Refusal), answer
         assert refusal.reason is not Reason.CONFLICTING_FIELDS
-        assert "another cut" not in refusal.message
+        assert "another restore point" not in refusal.message
         calm.run(0.05)
     calls[code] = real
     assert not isinstance(calm.ask(body), Refusal)

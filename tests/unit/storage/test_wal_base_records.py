@@ -209,4 +209,4 @@ def test_heads_of_the_former_layout_are_read() -> None:
 
 def test_records_cut_short_are_refused() -> None:
     for record in (_compact(10, 5), _reset(10, 5), MISSING):
-        assert "cut short" in _refused([MISSING, record[:-1]]).reason
+        assert "truncated" in _refused([MISSING, record[:-1]]).reason

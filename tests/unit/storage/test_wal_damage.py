@@ -357,8 +357,8 @@ def test_a_segment_of_a_newer_format_is_refused_with_a_reason() -> None:
 @pytest.mark.parametrize(
     ("payload", "reason"),
     [
-        (b"\x01" + bytes(5), "cut short"),
-        (b"\x02" + bytes(3), "cut short"),
+        (b"\x01" + bytes(5), "truncated"),
+        (b"\x02" + bytes(3), "truncated"),
         (b"\x01\x01\x00" + bytes(16) + b"\xff\x00\x00\x00", "longer than its batch"),
         (b"\x01\x01\x00\x05" + bytes(19), "entry 5 of term 0"),
         (b"\x02\x01\x00\x05" + bytes(7), "no entry 5 to truncate"),

@@ -170,7 +170,7 @@ class Api:
         if objection is not None:
             raise ApiError("permission_denied", objection)
         if self._counts.under_way > CALLS_MAX:
-            message = f"{CALLS_MAX} calls are under way: try again later, or at another node"
+            message = f"{CALLS_MAX} calls are in flight: try again later, or at another node"
             raise ApiError("unavailable", message)
 
     def _ended(self, task: asyncio.Task[None]) -> None:

@@ -88,7 +88,7 @@ class Body:
             raise _too_long(what, self.most)
         more = size - self._size
         if size > SMALL_BYTES and self._budget.taken + more > BODIES_BYTES_MAX:
-            message = "too many large calls are under way: try again later, or at another node"
+            message = "too many large calls are in flight: try again later, or at another node"
             raise ApiError("resource_exhausted", message)
         self._budget.taken += more
         self._size = size

@@ -88,7 +88,7 @@ class Watcher:
             raise ApiError(
                 "out_of_range",
                 f"the watch has fallen behind by about {rows.FEED_KEEP_S} s or"
-                f" {rows.FEED_BYTES_MAX >> 20} MiB of changes: watch again for the present values",
+                f" {rows.FEED_BYTES_MAX >> 20} MiB of changes: watch again for the current values",
             )
         if page.last == position:
             self._level_at = asked_at

@@ -68,7 +68,7 @@ async def admit(call: Call) -> tuple[Gateway, Source, str]:
     if not source.has_token(token):
         recorder = call.site.part(Recorder)
         await recorder.record(gateway, source, deliveries.REJECTED, {"error": _STRANGER})
-        message = f"{_STRANGER}: end the URL with ?token= and the source's present token"
+        message = f"{_STRANGER}: end the URL with ?token= and the source's current token"
         raise ApiError("unauthenticated", message)
     return gateway, source, token
 

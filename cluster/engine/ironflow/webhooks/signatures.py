@@ -101,7 +101,7 @@ class Scheme(NamedTuple):
         if "{ts}" in self.signing_template and not stamp:
             return f"the header {self.timestamp_header or self.signature_header} has no timestamp"
         if "{id}" in self.signing_template and not self.id_of(post):
-            return f"the post has no id at {self.dedup_id_path or 'body:id'}"
+            return f"the request has no id at {self.dedup_id_path or 'body:id'}"
         given = [(each.lower() if self.encoding == "hex" else each).encode() for each in presented]
         right = [each.encode() for each in self.computed(post, secret)]
         if not any(hmac.compare_digest(one, other) for one in right for other in given):

@@ -165,7 +165,7 @@ const keyColumns = (listed, access) => [
         aria-label="Revoke ${key.name}"
         onClick=${() => withdraw(key, listed, access)}
       >
-        Withdraw
+        Revoke
       </button>`,
   },
 ];
@@ -211,7 +211,7 @@ function Audit({ route }) {
     return rows.length
       ? html`<${Table} label="Audit" columns=${AUDIT_COLUMNS} rows=${rows} id=${id} />`
       : html`<${Empty} title=${records.length ? "No match on this page" : "Nothing is recorded"}>
-          The audit has changes of keys, and what else needs the right admin. It begins with the
+          The audit has changes of keys, and other actions that need admin permission. It begins with the
           first key.
         <//>`;
   };
@@ -264,7 +264,7 @@ function Managed({ route, access }) {
 export const Lacking = ({ title, access, children }) =>
   html`<${Card}>
     <${Empty} title=${title}>
-      The key ${access.key} has the right ${access.rights.map(rightText).join(", ")}. ${children}
+      The key ${access.key} has the permission ${access.rights.map(rightText).join(", ")}. ${children}
     <//>
   <//>`;
 

@@ -252,7 +252,7 @@ const Details = ({ route, run, history, at }) => html`
   ${
     run.error &&
     html`<${Alert} key="error" tone=${run.ended_ms ? "critical" : "warning"}>
-    <strong>${run.ended_ms ? "It has ended without a result" : "An attempt has failed"}</strong>
+    <strong>${run.ended_ms ? "The run ended without a result" : "An attempt has failed"}</strong>
     <pre>${run.error}</pre>
   <//>`
   }

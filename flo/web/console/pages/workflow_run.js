@@ -96,7 +96,7 @@ const Details = ({ route, run, program, events }) => html`
   ${
     run.error &&
     html`<${Alert} key="error">
-    <strong>It has ended without a result</strong>
+    <strong>The run ended without a result</strong>
     <pre>${run.error}</pre>
   <//>`
   }
