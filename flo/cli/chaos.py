@@ -58,8 +58,8 @@ def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> No
     checks what the clients were told, and writes a report. Only with --hurt does it touch another
     cluster. docs/reference/chaos.md is the manual.
 
-    The groups lasting-links and lasting-disks keep a long round trip, a cut link or slow syncs for
-    10 s or more, and kill a node halfway. While a majority is connected, every partition must
+    The groups lasting-links and lasting-disks keep a long round trip, a broken link or slow syncs
+    for 10 s or more, and kill a node halfway. While a majority is connected, every partition must
     commit within 1 s + 6 round trips + 4 syncs after the kill (6 syncs before it), plus the
     measured time in which the machine did not run the nodes. These groups have their turn after all
     others, so a short run may end before it.

@@ -201,7 +201,7 @@ async def test_a_handler_whose_lease_is_lost_is_cancelled(
     assert isinstance(event.error, LeaseLostError)
     assert not handler.running
     assert not setup.group.reports, "it is another one's"
-    assert "another consumer has it" in caplog.text
+    assert "another consumer has received it" in caplog.text
 
 
 async def test_what_was_done_too_late_is_logged(
