@@ -5,6 +5,7 @@ and then the shop works for a minute first, so that the charts have something to
 """
 
 import asyncio
+import io
 import math
 import os
 import re
@@ -15,6 +16,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
+from PIL import Image
 from playwright.async_api import Browser, expect
 
 from cluster.testing import EmbeddedCluster
@@ -34,7 +36,7 @@ from tests.web.console.shop import ORDER, Shop
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 LONG = "unbreakable" * 16
-PICTURE_BYTES_MAX = 900_000
+PICTURE_BYTES_MAX = 400_000
 DARK = "rgb(15, 19, 23)"
 
 UNNAMED = re.compile(r"- '?(button|link|textbox|searchbox|combobox|checkbox)\b(?! \")")
@@ -164,8 +166,10 @@ async def test_the_pictures_of_the_documentation(
         page = console.page
 
         async def take(name: str) -> None:
-            name = f"console-{name}.png"
-            sizes[name] = len(await page.screenshot(path=folder / name))
+            path = folder / f"console-{name}.png"
+            picture = Image.open(io.BytesIO(await page.screenshot())).convert("RGB")
+            picture.quantize(dither=Image.Dither.NONE).save(path, optimize=True)
+            sizes[path.name] = path.stat().st_size
 
         await console.open("queues", "mail", tab="dead")
         await console.shows("Send back")
@@ -181,7 +185,12 @@ async def test_the_pictures_of_the_documentation(
         await take("workflow")
         await page.set_viewport_size(desk["viewport"])
 
-        async with nodes.client("visits") as client, customers(client):
+        async with (
+            nodes.client("shop") as shop,
+            Shop().served(shop),
+            nodes.client("visits") as client,
+            customers(client),
+        ):
             await console.open()
             if folder != tmp_path:
                 await asyncio.sleep(60)
@@ -190,12 +199,12 @@ async def test_the_pictures_of_the_documentation(
             await chart.get_by_role("img").press("Home")
             await expect(chart).to_contain_text(re.compile(r"at \d\d:"))
             await console.main.focus()
-            await asyncio.to_thread(nodes.stop_node, 3)
+            await asyncio.to_thread(nodes.stop_node, 2)
             try:
-                await console.shows("Node 3 is unreachable")
+                await console.shows("Node 2 is unreachable")
                 await take("overview")
             finally:
-                await asyncio.to_thread(nodes.start_node, 3)
+                await asyncio.to_thread(nodes.start_node, 2)
                 await asyncio.to_thread(nodes.wait_ready, 120)
         await expect(console.main).not_to_contain_text("node_unreachable")
 
