@@ -29,10 +29,22 @@ async def history_of(gateway: Gateway, run: wire.RunDetails) -> History:
     """`run` was read whole, with its first steps or all."""
     assert run.summary is not None, "only a read with `seen` lacks it"
     steps = await gateway.steps(run.summary.run, run.steps, run.summary.step_count)
-    notes = dict(enumerate(run.notes))
-    if len(notes) == NOTES_MAX or any(len(note.detail) == TEXT_BYTES_MAX for note in run.notes):
-        notes = await _all_notes(gateway, run.summary.run) or notes
-    return History(run, steps, notes)
+    return History(run, steps, await _notes_of(gateway, run.summary.run, run.notes))
+
+
+async def read_notes(gateway: Gateway, run: bytes) -> list[wire.Note]:
+    """All that the run has kept, oldest first."""
+    found = await gateway.ask(wire.RunGet(gateway.namespace, run, whole=True), slot_of_id(run))
+    return list((await _notes_of(gateway, run, found.notes)).values())
+
+
+async def _notes_of(
+    gateway: Gateway, run: bytes, latest: Sequence[wire.Note]
+) -> dict[int, wire.Note]:
+    notes = dict(enumerate(latest))
+    if len(notes) == NOTES_MAX or any(len(note.detail) == TEXT_BYTES_MAX for note in latest):
+        return await _all_notes(gateway, run) or notes
+    return notes
 
 
 async def _all_notes(gateway: Gateway, run: bytes) -> dict[int, wire.Note]:

@@ -1,6 +1,7 @@
 """Converts answers about functions and runs to the public types."""
 
 from flo.functions._history.edits import edit_in
+from flo.functions._store.step_marks import PAGE_NOTE
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.run_types import STATES, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
 from flo.wire.messages import run as wire
@@ -68,7 +69,7 @@ def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
         labels=tuple(text_of(each) for each in run.labels if not each.startswith(MARK)),
         parent=format_id(run.parent) if run.parent else None,
         steps=tuple(step_of(*each) for each in enumerate(steps)),
-        notes=tuple(map(_note_of, run.notes)),
+        notes=tuple(_note_of(each) for each in run.notes if each.kind != PAGE_NOTE),
     )
 
 

@@ -11,6 +11,7 @@ from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerError, ValidationError
 from flo.functions import blocking
+from flo.functions._history.calls import read_notes
 from flo.functions._runtime import refusals, saga
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
@@ -23,7 +24,7 @@ from flo.functions.app import Function
 from flo.functions.context import Context
 from flo.functions.secret_types import Secrets
 from flo.wire.messages.engine_terms import WORKFLOW
-from flo.wire.messages.run import FunctionList, RunGet, Task
+from flo.wire.messages.run import FunctionList, Note, RunGet, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import Next, RunState, StepKind
 from flo.wire.status import Reason
@@ -208,6 +209,8 @@ class Attempt:
     async def _drive(self) -> Ending:
         task, journal = self.task, self._journal
         if task.step_count:
+            if journal.marks.pages:
+                journal.marks.restore(await self._notes())
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
             self._journal.load(await insist(read))
         replay = self._replay = Replay(
@@ -239,6 +242,9 @@ class Attempt:
             return ending
         is_saga = journal.undos or replay.is_sealed
         return await self._roll_back(replay, ending) if is_saga else ending
+
+    def _notes(self) -> Awaitable[list[Note]]:
+        return insist(partial(read_notes, self._host.gateway, self.task.run))
 
     async def _would_end(self, ending: Ending) -> bool:
         """`_is_final`, also by the stored definition: another worker's may have fewer attempts."""

@@ -138,7 +138,8 @@ class Check:
             return None
         has_work = any(step.kind != StepKind.VALUE for step in task.steps)
         marks = Marks(split_memo(task.memo)[0])
-        self._unmarked += has_work and not any(map(marks.get, range(task.step_count)))
+        has_marks = marks.pages or any(map(marks.get, range(task.step_count)))
+        self._unmarked += has_work and not has_marks
         limit = asyncio.timeout(REPLAY_S)
         try:
             async with limit:

@@ -14,6 +14,7 @@ from flo.functions._runtime.host import Host
 from flo.functions._store.event_records import Event, encode_event
 from flo.functions._store.events import EventLog, Triggers
 from flo.functions._store.gateway import Gateway, Target
+from flo.functions._store.step_marks import PAGE_NOTE
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function
 from flo.wire.messages import run as wire
@@ -40,6 +41,8 @@ class Played:
         self.state = RunState.DELAYED
         self.steps: list[wire.Step] = []
         self.open: list[int] = []
+        self.pages: dict[bytes, wire.Note] = {}
+        """The notes with marks, by page."""
         self.messages: dict[bytes, deque[bytes]] = defaultdict(deque)
         self.order = self.shown = self.failures = self.blocks = 0
         self.output = self.memo = b""
@@ -57,7 +60,7 @@ class Played:
     def continue_as_new(self, data: bytes, now_ms: int) -> None:
         self.continuations += 1
         self.start = self.start._replace(input=data, version=self.function.version)
-        self.steps, self.open, self.memo = [], [], b""
+        self.steps, self.open, self.pages, self.memo = [], [], {}, b""
         self.order = self.shown = self.failures = 0
         self.created_ms = max(now_ms, self.created_ms + 1)
         self.state, self.due_ms = RunState.DELAYED, now_ms
@@ -207,13 +210,13 @@ class Rehearsal(Gateway):
         if not isinstance(body, wire.RunGet) or body.run not in self._runs:
             _no_cluster()
         run = self._runs[body.run]
-        run.watched = body.seen
+        run.watched, notes = body.seen, tuple(run.pages.values())
         while body.seen == run.order:  # noqa: ASYNC110
             await asyncio.sleep(_LOOK_S)
         blank = wire.RunSummary._make([0] * len(wire.RunSummary._fields))
         summary = blank._replace(change=run.order, order=run.order, priority=run.start.priority)
         summary = summary._replace(state=run.state, messages=sum(map(len, run.messages.values())))
-        return wire.RunDetails(summary, tuple(run.steps[body.first_step :]))
+        return wire.RunDetails(summary, tuple(run.steps[body.first_step :]), notes=notes)
 
     async def write(self, body: Body, slot: int) -> wire.Reported:
         if not isinstance(body, wire.RunReport):
@@ -250,6 +253,7 @@ class Rehearsal(Gateway):
     def _go_on(self, run: Played, report: wire.RunReport) -> None:
         settings = run.function._settings
         run.output = report.output
+        run.pages |= {it.detail.split()[0]: it for it in report.notes if it.kind == PAGE_NOTE}
         if report.memo is not None:
             run.memo = report.memo
         if report.next == Next.CONTINUE:

@@ -21,7 +21,7 @@ from flo.functions._store.step_ids import (
     UNASKED,
     UNDO,
 )
-from flo.functions._store.step_marks import PLAIN, Mark, Marks
+from flo.functions._store.step_marks import PAGE_STEPS, PLAIN, Mark, Marks
 from flo.functions._store.values import cut
 from flo.functions.outbox import ROOM_BYTES, Letter, letter_of
 from flo.wire.messages import run as wire
@@ -471,16 +471,20 @@ class Journal:
                 self._unsettled[entry.number] = entry
         return steps, letters, room
 
-    def _with_marks(self, body: wire.RunReport) -> wire.RunReport:
-        """Joins the two parts of the memo, if one of them has changed."""
+    def _with_marks(self, body: wire.RunReport) -> tuple[wire.RunReport, int]:
+        """Joins the two parts of the memo, if one of them has changed. Also returns the number of
+        pages of marks that this report leaves in notes."""
         if self._becomes_strict and body.next != Next.COMPLETE:
             self._becomes_strict, self.marks.is_changed = False, True
         if body.memo is not None:
             self.memo = body.memo
         elif not self.marks.is_changed:
-            return body
-        self.marks.is_changed = False
-        return body._replace(memo=join_memo(self.marks.encode(), self.memo))
+            return body, 0
+        self.marks.is_changed, pages = False, 0
+        if self._stored_count >= PAGE_STEPS:
+            pages, notes = self.marks.page_out(self._stored_count)
+            body = body._replace(notes=(*notes, *body.notes))
+        return body._replace(memo=join_memo(self.marks.encode(pages), self.memo)), pages
 
     def _blocking(self, body: wire.RunReport) -> wire.RunReport:
         """Below level 15 this is a release with a pause, and only its note tells why."""
@@ -517,9 +521,11 @@ class Journal:
         )
         if ending.blocks:
             body = self._blocking(body)
-        body, self.notes = self._with_marks(body), ()
+        (body, pages), self.notes = self._with_marks(body), ()
         reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
         self._reports += 1
+        if pages:
+            self.marks.confirm(pages)
         self._stored_count += len(body.steps)
         if memo is not None:
             self.is_guarded = bool(memo)

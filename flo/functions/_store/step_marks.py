@@ -7,10 +7,17 @@ They are a part of the run's memo, which every release keeps and none shows. The
 The first of the four is 0 for no mark, 1 for one without code, and else 2 + the index of a name.
 The other three are the digest. A first line of digits is no name, but `Marks.inserted`.
 `@strict` among the names says that the run is strict.
+
+A report replaces the whole memo, so the rows of a long run move to its notes, in pages of 200 steps.
+A first line `@pages N` says that the memo's rows begin behind N pages. Such a note has the page's
+number, a space, and its rows in base85. Of two notes for one page the later counts.
 """
 
+from base64 import b85decode, b85encode
+from collections.abc import Iterable
 from typing import NamedTuple
 
+from flo.wire.messages.run import Note
 from flo.wire.messages.run_memos import MARKS_BYTES_MAX
 from flo.wire.run_terms import STEPS_MAX
 
@@ -19,6 +26,12 @@ _SIZE = 1 + DIGEST_BYTES
 _NAMES_MAX = 254
 _LINE_BYTES = 6
 _STRICT = b"@strict"
+_PAGES = b"@pages "
+PAGE_STEPS = 200
+"""The note of so many is never cut."""
+_PAGE_BYTES = PAGE_STEPS * _SIZE
+PAGE_NOTE = b"@marks"
+"""The kind of these notes."""
 
 
 class Mark(NamedTuple):
@@ -32,11 +45,18 @@ PLAIN = Mark()
 
 
 class Marks:
-    __slots__ = ("_names", "_rows", "inserted", "is_changed")
+    __slots__ = ("_names", "_rows", "_stale", "inserted", "is_changed", "pages")
 
     def __init__(self, data: bytes) -> None:
         names, _, rows = data.partition(b"\0")
         self._names = names.split(b"\n")[:-1]
+        self.pages = 0
+        """How many are in notes. Their steps have no marks until `restore`."""
+        if names.startswith(_PAGES):
+            self.pages = int(self._names.pop(0).removeprefix(_PAGES))
+            rows = bytes(self.pages * _PAGE_BYTES) + rows
+        self._stale: tuple[int, ...] = ()
+        """Pages that have changed since their note was written."""
         has_number = self._names and self._names[0].isdigit()
         self.inserted = int(self._names.pop(0)[:_LINE_BYTES]) if has_number else 0
         """From this number on, code has added steps before it had asked for the last stored one."""
@@ -67,6 +87,28 @@ class Marks:
         row = bytes(_SIZE) if mark is None else b"%c%b" % (self._index(mark.code), mark.digest)
         rows[at : at + _SIZE] = row
         self.is_changed = True
+        if self.pages and (page := number // PAGE_STEPS) < self.pages and page not in self._stale:
+            self._stale += (page,)
+
+    def restore(self, notes: Iterable[Note]) -> None:
+        for note in notes:
+            if note.kind == PAGE_NOTE:
+                page, _, text = note.detail.partition(b" ")
+                at = int(page) * _PAGE_BYTES
+                self._rows[at : at + _PAGE_BYTES] = b85decode(text)
+
+    def page_out(self, count: int) -> tuple[int, tuple[Note, ...]]:
+        """The number of full pages among so many steps, and the notes that they still need."""
+        pages = max(self.pages, min(count // PAGE_STEPS, len(self._rows) // _PAGE_BYTES))
+        return pages, tuple(map(self._note, (*self._stale, *range(self.pages, pages))))
+
+    def confirm(self, pages: int) -> None:
+        """The notes of `page_out` are stored."""
+        self.pages, self._stale = pages, ()
+
+    def _note(self, page: int) -> Note:
+        rows = self._rows[page * _PAGE_BYTES : (page + 1) * _PAGE_BYTES]
+        return Note(PAGE_NOTE, b"%d %b" % (page, b85encode(rows)))
 
     def cut(self, count: int) -> None:
         """Forgets those of steps that were not stored after all."""
@@ -84,6 +126,10 @@ class Marks:
         names.append(code)
         return len(names) + 1
 
-    def encode(self) -> bytes:
+    def encode(self, pages: int = 0) -> bytes:
+        """Without the rows of so many pages."""
         lines = [b"%d" % self.inserted, *self._names] if self.inserted else self._names
+        if pages:
+            lines = [b"%b%d" % (_PAGES, pages), *lines]
+            return b"\n".join([*lines, b"\0"]) + self._rows[pages * _PAGE_BYTES :]
         return b"\n".join([*lines, b"\0"]) + self._rows if lines or self._rows else b""

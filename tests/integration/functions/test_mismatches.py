@@ -12,7 +12,9 @@ import flo.testing
 from flo import App, StepError, ValidationError
 from flo.cli import main
 from flo.functions._runtime import checking, replay
+from flo.functions._store.gateway import Gateway
 from flo.functions._store.step_marks import Marks
+from flo.wire.messages.run import RunReport
 from tests.integration.functions.edited_orders import app_of, charge, done, fee_and_goods, goods
 from tests.support.deploys import serve_ready
 from tests.support.waiting import until
@@ -245,6 +247,79 @@ async def test_steps_without_marks_are_not_compared(client, begun, play, monkeyp
     assert (report.ok, report.unmarked) == (True, 1)
     await play(notified)
     assert (done, (await run.status()).state) == (["notify"], "completed")
+
+
+def counting(count, changed=None):
+    async def code(ctx):
+        for number in range(count):
+            await ctx.step(charge, "other" if number == changed else str(number))
+            if number % 10 == 0:
+                await ctx.checkpoint()
+
+    return code
+
+
+async def test_the_reports_of_a_long_run_do_not_grow(begun, monkeypatch):
+    sizes, write = [], Gateway.write
+
+    def measuring(self, body, slot):
+        if isinstance(body, RunReport):
+            sizes.append(len(body.memo or b"") + sum(len(note.detail) for note in body.notes))
+        return write(self, body, slot)
+
+    monkeypatch.setattr(Gateway, "write", measuring)
+    run = await begun(counting(1000))
+    assert max(sizes) < 1500
+    assert sum(sizes) < 600 * len(sizes)
+    assert not (await run.details()).notes
+    assert "note" not in [entry.type for entry in await run.history()]
+
+
+@pytest.mark.parametrize("is_in_memo", [False, True])
+async def test_each_step_of_a_long_run_is_compared(client, begun, play, monkeypatch, is_in_memo):
+    def longer(changed=None):
+        async def code(ctx):
+            await counting(450, changed)(ctx)
+            await ctx.receive("go")
+
+        return code
+
+    with monkeypatch.context() as first_worker:
+        if is_in_memo:
+            first_worker.setattr(Marks, "page_out", lambda *_: (0, ()))
+        run = await begun(counting(450))
+    await play(counting(450, 7))
+    assert "step:charge#8 " in await reason_of(run)
+    await play(longer())
+    await run.send("go")
+    for changed in 0, 181, 182, 449:
+        (problem,) = (await flo.testing.check(app_of(longer(changed)), client)).problems
+        assert f"step:charge#{changed + 1} " in problem.reason
+    await play(longer())
+    assert (done, (await run.status()).state) == ([], "completed")
+
+
+async def test_edition_1_notes_an_early_step_of_a_long_run_once(begun, play):
+    async def new(ctx):
+        await counting(250, 3)(ctx)
+        await ctx.sleep(1)
+
+    run = await begun(counting(250), 1)
+    for _ in range(2):
+        await play(new, 1)
+    details = await run.details()
+    assert (details.status.state, [it.kind for it in details.notes]) == ("completed", ["mismatch"])
+
+
+def test_a_long_run_is_compared_without_a_server():
+    replays = iter(range(100))
+
+    async def code(ctx):
+        await counting(250, 3 if next(replays) else None)(ctx)
+        await ctx.sleep(1)
+
+    with pytest.raises(ValidationError, match="with other arguments"):
+        flo.testing.run(app_of(code).functions["order"])
 
 
 async def test_edition_1_warns_and_notes_once(begun, play, caplog):
