@@ -17,8 +17,10 @@ class Policy(NamedTuple):
     """An input that a worker cannot read is left to others while attempts remain."""
     is_strict: bool = False
     """Values that would not come back equal, and calls that a replay would break, are refused."""
-    lost_leases_max: int = 0
-    """With the default `attempts`, a run ends when it has lost so many leases in a row."""
+    delays_after_crashes: bool = False
+    """From its third failure on, a run waits for its backoff after a lost lease too."""
+    raising_ms_max: int = 7 * 86_400_000
+    """A run fails whose code has raised before its stored steps for so long; 0 for never."""
 
     # Options of `App.function`:
     keep_failed_ms: int = 0
@@ -44,7 +46,8 @@ _EDITIONS = {
             owns_name=True,
             leaves_input=True,
             is_strict=True,
-            lost_leases_max=3,
+            delays_after_crashes=True,
+            raising_ms_max=0,
         ),
         {
             # The backoffs add up to about an hour.

@@ -143,8 +143,7 @@ class Function(Generic[In, Out]):
 
 
 def _read_by_cluster(policy: Policy) -> dict[str, object]:
-    options = {"keep_failed_ms": policy.keep_failed_ms, "lost_leases_max": policy.lost_leases_max}
-    return {name: value for name, value in options.items() if value}
+    return {"keep_failed_ms": policy.keep_failed_ms} if policy.keep_failed_ms else {}
 
 
 def _parameters_of(code: Callable[..., object], name: str) -> tuple[bool, inspect.Parameter | None]:
@@ -439,9 +438,6 @@ class App:
                 keep_failed_ms=0
                 if keep_failed is None
                 else span_ms("keep_failed", keep_failed, 1000),
-                lost_leases_max=self._edition.policy.lost_leases_max
-                if attempts == self._edition.options.get("attempts")
-                else 0,
                 compensate_on_cancel=bool(compensate_on_cancel),
                 early_events=bool(early_events),
                 overlap=bool(overlap),

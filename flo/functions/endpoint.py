@@ -81,7 +81,8 @@ class FunctionEndpoint:
 
         try:
             ownership = await self._announce()
-            async with present(self._client.runs._gateway, self._id, self._app, ownership):
+            gateway, blocks = self._client.runs._gateway, self._routed().blocks
+            async with present(gateway, self._id, self._app, ownership, blocks):
                 yield
         finally:
             route, self._route = self._route, None
@@ -95,25 +96,28 @@ class FunctionEndpoint:
         if scope["type"] == "lifespan":
             await self._live(receive, send)
         elif scope["type"] == "http":
-            if self._route is None:
-                # Imported late: most programs only start runs.
-                from flo.functions._runtime.push_handler import Route
-
-                gateway = self._client.runs._gateway
-                self._route = Route(gateway, self._app, self._signing_key, self._open)
-            await self._route.answer(scope, receive, send)
+            await self._routed().answer(scope, receive, send)
         else:
             await send({"type": "websocket.close"})
 
+    def _routed(self) -> "Route":
+        if self._route is None:
+            # Imported late: most programs only start runs.
+            from flo.functions._runtime.push_handler import Route
+
+            gateway = self._client.runs._gateway
+            self._route = Route(gateway, self._app, self._signing_key, self._open)
+        return self._route
+
     async def _announce(self) -> "Ownership":
-        from flo.functions._runtime.blocked import unblock_all
+        from flo.functions._runtime.blocked import Blocks, unblock_untried
         from flo.functions._runtime.ownership import Ownership
 
         await self._open()
         gateway, functions = self._client.runs._gateway, list(self._app.functions.values())
         ownership = Ownership(gateway, map(_as_pushed, functions), self._id, self._url)
         await ownership.announce_all()
-        await unblock_all(gateway, functions)
+        await unblock_untried(gateway, functions, Blocks())
         return ownership
 
     async def _open(self) -> None:

@@ -13,9 +13,10 @@ from ironflow.worker import NonRetryableError, function
 
 from cluster.engine.ironflow.history import audit, deletions
 from cluster.engine.ironflow.values import time_text
-from flo import App, FloClient, NotFoundError
+from flo import App, Context, FloClient, NotFoundError
 from tests.integration.kit import eventually
 from tests.ironflow.kit import QUICK, Poller, call, done, plain, request
+from tests.support.deploys import serve_ready
 
 GO = [{"event": "go"}]
 VERBS = ("started", "completed")
@@ -357,6 +358,35 @@ async def test_a_history_is_kept_as_long_as_its_run(http, client, endpoint, env)
         await eventually("the run's time is over", is_gone)
         with pytest.raises(NotFoundError):
             await started.history()
+
+
+@pytest.mark.parametrize("edition", [1, 2])
+async def test_a_paused_saga_resumes_from_a_step_unless_that_compensates(
+    http, endpoint, env, edition
+):
+    done = []
+
+    @App(edition=edition).function
+    async def trip(ctx: Context) -> None:
+        await ctx.options(name="book").step(done.append, "book")
+        ctx.options(name="unbook").compensate(done.append, "unbook")
+        await ctx.receive("go")
+
+    async with FloClient(endpoint, namespace=env) as flo:
+        run = await flo.start(trip)
+        await serve_ready(flo, trip)
+        await run.pause()
+        if edition == 1:
+            call(http, "ResumeRun", run_id=run.id, from_step="book")
+        else:
+            refusal = call(http, "ResumeRun", 400, run_id=run.id, from_step="book")
+            assert "without from_step" in refusal["message"]
+            call(http, "ResumeRun", run_id=run.id)
+        await run.send("go")
+        while await serve_ready(flo, trip):
+            pass
+        assert (await run.status()).state == "completed"
+    assert done == (["book", "book"] if edition == 1 else ["book"])
 
 
 def test_ended_runs_are_deleted(http, rpc, monkeypatch):

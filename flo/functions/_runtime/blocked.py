@@ -106,18 +106,37 @@ class BlockedLines:
             self._asked[run.run, run.step_count] += 1
 
 
-async def unblock_all(gateway: Gateway, functions: Sequence[Definition]) -> None:
-    """For an endpoint with new code, which cannot ask for its runs one by one. Raises FloError."""
-    for function in functions:
-        for partition in gateway.partitions_of(function):
-            body = RunList(gateway.namespace, partition, function._encoded_name, OF_BLOCKED)
-            runs: list[RunSummary] = []
-            # All are read first: one that is blocked again comes to the end of the line.
-            while (page := await gateway.ask(body._replace(limit=ITEMS_MAX), partition)).runs:
-                runs += page.runs
-                body = body._replace(cursor=page.cursor)
-            for at in range(0, len(runs), _BATCH):
-                await asyncio.gather(*[_unblock(gateway, it) for it in runs[at : at + _BATCH]])
+async def unblock_untried(gateway: Gateway, functions: Sequence[Definition], blocks: Blocks) -> int:
+    """For an endpoint, which cannot ask for a run for itself. Returns the number of blocked runs.
+    Raises FloError."""
+    versions = {each._encoded_name: each.version for each in functions}
+    runs: list[RunSummary] = []
+    # All are read first: one that is blocked again comes to the end of the line.
+    for partition in {number for each in functions for number in gateway.partitions_of(each)}:
+        for function in await gateway.functions(partition):
+            if function.name in versions and function.counts[RunState.DELAYED]:
+                body = RunList(
+                    gateway.namespace, partition, function.name, OF_BLOCKED, 0, ITEMS_MAX
+                )
+                while (page := await gateway.ask(body, partition)).runs:
+                    runs += page.runs
+                    body = body._replace(cursor=page.cursor)
+    fitting = (each for each in runs if each.version <= versions[each.function] and not each.paused)
+    untried = [each for each in fitting if not blocks.has(each.run, each.step_count)]
+    for at in range(0, len(untried), _BATCH):
+        await asyncio.gather(*[_unblock(gateway, it) for it in untried[at : at + _BATCH]])
+    return len(runs)
+
+
+async def keep_unblocking(
+    gateway: Gateway, functions: Sequence[Definition], blocks: Blocks
+) -> None:
+    """Runs until it is cancelled: the call for an unblocked run may reach an old instance."""
+    count = 0
+    while True:
+        await asyncio.sleep(max(LOOK_EVERY_S, count * _PAUSE_MS_PER_RUN / 1000))
+        with suppress(FloError):  # The endpoint's heartbeats tell of it.
+            count = await unblock_untried(gateway, functions, blocks)
 
 
 async def _unblock(gateway: Gateway, run: RunSummary, worker: bytes = b"") -> bool:

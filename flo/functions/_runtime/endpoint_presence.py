@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager, suppress
 
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError
+from flo.functions._runtime.blocked import Blocks, keep_unblocking
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.ownership import Ownership
 from flo.functions._runtime.presence import Presence
@@ -15,7 +16,7 @@ from flo.functions.app import App
 
 @asynccontextmanager
 async def present(
-    gateway: Gateway, worker: bytes, app: App, ownership: Ownership
+    gateway: Gateway, worker: bytes, app: App, ownership: Ownership, blocks: Blocks
 ) -> AsyncIterator[None]:
     """A drained endpoint gives up its definitions, and still serves the calls that it gets."""
     host = Host(gateway, worker, 1)
@@ -33,6 +34,8 @@ async def present(
         for partition in ownership.partitions:
             keeping = ownership.keep(partition, may_refuse=False)
             keepers.append(asyncio.create_task(keeping, name="flo endpoint"))
+        unblocking = keep_unblocking(gateway, list(app.functions.values()), blocks)
+        keepers.append(asyncio.create_task(unblocking, name="flo endpoint"))
         yield
     finally:
         drain()

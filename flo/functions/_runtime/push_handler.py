@@ -53,6 +53,7 @@ class Route:
         self._connect = connect
         # The engine limits the calls, and only a task that it holds gets a seat.
         self._host = Host(gateway, b"endpoint", CONCURRENCY_MAX)
+        self.blocks = self._host.blocks
         self._serving: set[Lease] = set()
 
     def close(self) -> None:

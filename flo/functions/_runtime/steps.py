@@ -174,11 +174,14 @@ async def _try(
     if tries >= rules.attempts or is_permanent(failure):
         return replay.finish(NewStep(*place, _FAILED, describe(failure), took_ms))
     place = place.part(tries)._replace(kind=_TRY)
-    first_ms, most_ms = rules.backoff_ms
-    pause_ms = min(first_ms << min(tries - 1, _DOUBLINGS_MAX), most_ms)
-    # Up to a quarter less, so that runs which failed together do not come back together.
-    pause_ms -= crc32(run + place.id) % (pause_ms // 4 + 1)
+    pause_ms = backoff_ms(*rules.backoff_ms, tries, run + place.id)
     return replay.add(NewStep(*place, _OPEN, describe(failure), pause_ms))
+
+
+def backoff_ms(first_ms: int, most_ms: int, failures: int, seed: bytes) -> int:
+    pause_ms = min(first_ms << min(failures - 1, _DOUBLINGS_MAX), most_ms)
+    # Up to a quarter less, so that runs which failed together do not come back together.
+    return pause_ms - crc32(seed) % (pause_ms // 4 + 1)
 
 
 async def _wait(replay: Replay, new: NewStep, letter: Letter | None = None) -> Entry:

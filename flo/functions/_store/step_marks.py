@@ -8,7 +8,7 @@ The first of the four is 0 for no mark, 1 for one without code, and else 2 + the
 The other three are the digest. A first line of digits is no name, but `Marks.inserted`.
 `@strict` among the names says that the run is strict.
 
-A report replaces the whole memo, so the rows of a long run move to its notes, in pages of 200 steps.
+A report replaces the whole memo, so a long run's rows move to its notes, in pages of 200 steps.
 A first line `@pages N` says that the memo's rows begin behind N pages. Such a note has the page's
 number, a space, and its rows in base85. Of two notes for one page the later counts.
 """

@@ -1,4 +1,4 @@
-"""A worker process that kills itself: `python -m ... ENDPOINT shop|poison|edition_2 DIRECTORY`."""
+"""A worker process that kills itself: `python -m ... ENDPOINT shop|poison DIRECTORY`."""
 
 import asyncio
 import os
@@ -20,10 +20,6 @@ async def job(is_poison: bool) -> None:
     if is_poison:
         os.kill(os.getpid(), signal.SIGKILL)
     await asyncio.sleep(0.02)
-
-
-edition_2 = App(edition=2)
-patient_job = edition_2.function(name="job")(job._code)
 
 
 def doom_the_shop(directory: Path) -> None:
@@ -63,9 +59,7 @@ async def main(endpoint: str, name: str, directory: str) -> None:
     if name == "shop":
         doom_the_shop(Path(directory))
     async with FloClient(endpoint) as client:
-        await client.new_worker(
-            {"shop": shop.app, "poison": poison, "edition_2": edition_2}[name]
-        ).run()
+        await client.new_worker({"shop": shop.app, "poison": poison}[name]).run()
 
 
 if __name__ == "__main__":

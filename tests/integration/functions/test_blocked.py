@@ -420,3 +420,61 @@ async def test_a_saga_compensates_if_the_stored_definition_has_fewer_attempts(cl
     while await serve_ready(client, app_of(order, 2).functions["order"]):
         pass
     assert ((await run.status()).state, undone) == ("failed", ["refund"])
+
+
+async def blocked_by_an_error(client, edition, errors, undone):
+    """A saga whose code outside steps raises the first of `errors` while there is one."""
+
+    async def order(ctx: Context) -> None:
+        if errors:
+            raise errors[0]
+        ctx.compensate(undone.append, "refund")
+        await asyncio.gather(ctx.receive("go"), ctx.receive("on"), ctx.receive("end"))
+
+    function = app_of(order, edition).functions["order"]
+    run = await client.start(function)
+    await serve_ready(client, function)
+    await run.send("go")
+    errors.append(OSError("the database is down"))
+    await serve_ready(client, function)
+    assert "the database is down" in (await run.status()).blocked
+    return function, run
+
+
+@pytest.mark.parametrize("edition", [1, 2])
+async def test_a_run_goes_on_by_itself_after_a_passing_error_outside_steps(node, client, edition):
+    errors = []
+    function, run = await blocked_by_an_error(client, edition, errors, [])
+    errors.clear()
+    await node.clock.jump("2s")
+    await serve_ready(client, function)
+    assert (await run.status()).state == "waiting"
+    # A later error begins a new block, although the run has stored no step in between.
+    await node.clock.jump("8d")
+    errors.append(OSError())
+    await run.send("on")
+    await serve_ready(client, function)
+    status = await run.status()
+    assert (status.state, status.failures) == ("delayed", 0)
+
+
+@pytest.mark.parametrize(("edition", "state"), [(1, "failed"), (2, "delayed")])
+async def test_in_edition_1_a_lasting_error_outside_steps_ends_the_run(
+    node, client, edition, state
+):
+    errors, undone, states = [], [], []
+    function, run = await blocked_by_an_error(client, edition, errors, undone)
+    for time in "6d", "25h":
+        await node.clock.jump(time)
+        assert await serve_ready(client, function)
+        states.append((await run.status()).state)
+    assert states == ["delayed", state]
+    if state == "failed":
+        assert "the database is down" in await error_of(run)
+        await run.retry()
+    errors.clear()
+    for name in "on", "end":
+        await run.send(name)
+    await node.serve(app_of(function._code, edition)).announce()
+    await run.result(PATIENCE_S)
+    assert undone == []

@@ -6,9 +6,12 @@ import signal
 import sys
 from pathlib import Path
 
+import pytest
+
 from examples.durable_order import Order, fulfil
-from flo import RunFailedError
+from flo import App, RunFailedError
 from tests.integration.functions import doomed_worker
+from tests.support.deploys import serve_ready, take
 
 ROOT = Path(__file__).parents[3]
 WORKERS_MAX = 30
@@ -73,11 +76,39 @@ async def test_a_job_that_kills_its_workers_ends_no_other(node, client, tmp_path
     assert [(await run.status()).attempt for run in runs] == [3] * 8
 
 
-async def test_with_edition_2_such_a_job_ends_long_before_its_attempts_do(node, client, tmp_path):
-    runs = [await client.start(doomed_worker.patient_job, at == 3) for at in range(8)]
-    ends = await outlive_workers(node, runs, "edition_2", tmp_path)
-    failure, guilty = ends.pop(3), runs.pop(3)
-    assert ends == [None] * 7
-    assert "did not renew its lease" in failure.error
-    status = await guilty.status()
-    assert (status.state, status.attempt) == ("timed_out", 3)
+async def lose_lease(node, client):
+    assert await take(client, "job")
+    for ms in 8000, 3000:
+        node.clock._ahead_ms += ms
+        await node._look()
+
+
+async def test_with_edition_2_a_job_outlasts_workers_that_crash_for_an_hour(node, client):
+    began = []
+
+    @App(edition=2).function
+    async def job() -> None:
+        began.append(True)
+
+    run = await client.start(job)
+    for _ in range(2):
+        await lose_lease(node, client)
+    for crashes in range(3, 20):
+        await lose_lease(node, client)
+        assert await serve_ready(client, job)
+        status = await run.status()
+        assert (status.state, status.failures) == ("delayed", crashes)
+        await node.clock.jump(min(2 ** (crashes - 1), 300))
+    assert not began
+    await serve_ready(client, job)
+    assert ((await run.status()).state, began) == ("completed", [True])
+
+
+@pytest.mark.parametrize(("edition", "crashes"), [(1, 5), (2, 2)])
+async def test_other_runs_of_a_crashed_worker_begin_at_once(node, client, edition, crashes):
+    job = App(edition=edition).function(name="job", attempts=9, backoff="1h")(lambda: None)
+    run = await client.start(job)
+    for _ in range(crashes):
+        await lose_lease(node, client)
+    await serve_ready(client, job)
+    assert (await run.status()).state == "completed"

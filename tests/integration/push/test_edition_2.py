@@ -50,6 +50,27 @@ async def test_a_mismatch_blocks_until_a_deploy_or_an_accept(client, deploy, log
     assert log == ["goods", "goods"]
 
 
+async def test_a_run_that_an_old_instance_blocks_again_still_ends(client, port, log, monkeypatch):
+    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
+    monkeypatch.setattr("flo.functions._runtime.blocked.LOOK_EVERY_S", 0.02)
+    old, new = (
+        client.new_endpoint(shop(log, has_fee=has_fee), url=port.url, unsigned=True)
+        for has_fee in (True, False)
+    )
+    instances = [new, *[old] * 5]
+
+    async def balancer(scope, receive, send):
+        await (instances.pop(0) if instances else new)(scope, receive, send)
+
+    async with port.serving(balancer), old.lifespan():
+        run = await waiting(client, "order")
+        await run.send("go")
+        assert await reason_of(run)
+        async with new.lifespan():
+            assert await run.result(PATIENCE_S) == "goods"
+    assert (instances, log) == ([], ["goods"])
+
+
 async def test_waits_see_early_events_each_once(node, client, deploy):
     await client.emit("paid", 0)
     await node.clock.jump("1s")
