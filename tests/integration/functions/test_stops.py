@@ -8,7 +8,8 @@ import flo.testing
 from flo import App, Context, KVIncrOptions, RunFailedError, ValidationError
 from flo.functions import blocking
 from tests.integration.functions.hotel import Hotel
-from tests.integration.functions.kit import PATIENCE_S, in_state, seen
+from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
+from tests.integration.kit import eventually
 from tests.support.deploys import serve_ready
 from tests.support.waiting import until
 
@@ -249,6 +250,44 @@ async def test_a_message_that_another_branch_has_not_read_is_kept(node, client, 
     await run.send("b", "kept")
     await run.resume()
     assert await run.result(PATIENCE_S) == "kept"
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+@pytest.mark.parametrize("has_ended", [True, False])
+async def test_the_next_round_calls_a_child_with_the_same_key(client, app, is_shared, has_ended):
+    @app.function
+    async def child() -> str:
+        return "done"
+
+    @app.function
+    async def rounds(ctx: Context, is_again: bool) -> str:
+        calling = asyncio.ensure_future(ctx.call(child, key="k"))
+        if is_again:
+            return await calling
+        await asyncio.sleep(0)
+        await ctx.receive("go")
+        ctx.continue_as_new(True)
+
+    if is_shared:
+        await client.start(child, key="k")
+    run = await client.start(rounds, False)
+    await serve_ready(client, rounds)
+    await run.send("go")
+    if has_ended:
+        await eventually("the child has run", lambda: serve_ready(client, child))
+    for _ in range(2):
+        await serve_ready(client, rounds)
+
+    async def has_run_ended():
+        await serve_ready(client, child)
+        await serve_ready(client, rounds)
+        return (await run.status()).ended
+
+    await eventually("the run has ended", has_run_ended)
+    if is_shared or has_ended:
+        assert await run.result() == "done"
+    else:
+        assert "no caller waits for it" in await error_of(run)
 
 
 async def test_new_code_that_continues_before_a_stored_step_blocks_the_run(node, client, app):
