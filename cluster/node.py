@@ -38,6 +38,7 @@ from cluster.raft.types import InvariantBrokenError
 from cluster.upkeep.damage import RepairAdvice
 from cluster.util.addresses import Address
 from cluster.util.clock import Clock, SystemClock
+from flo.wire.dialects import DIALECTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -285,6 +286,11 @@ class NodeCore:
             if self.config.plain_listen is not None:
                 listen, option = self.config.plain_listen, "--plain-listen"
                 await self._gateway.listen_plain(listen.host, listen.port)
+            for each in self.config.dialect_listen:
+                listen, option, dialect = each.address, "--dialect-listen", DIALECTS[each.dialect]
+                await self._gateway.listen_dialect(
+                    listen.host, listen.port, dialect, is_plain=each.is_plain
+                )
         except OSError as error:
             taken = error
         if taken is not None:

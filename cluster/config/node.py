@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cluster.config.access import TlsConfig, check_access, check_plain_listen, trusted_networks_of
+from cluster.config.dialects import DialectListener, check_listeners, listeners_of
 from cluster.config.http import HttpConfig
 from cluster.config.limits import Limits as Limits
 from cluster.config.limits import check_whole
@@ -65,6 +66,8 @@ class NodeConfig:
         key, as "10.1.0.0/16 write shop".
     tls: with it, clients connect over TLS alone.
     plain_listen: with `tls`, a second address without it, for Flo's binary protocol alone.
+    dialect_listen: further addresses like `listen`, each for the upstream SDKs of one dialect, as
+        "flo-js 127.0.0.1:9010". With `tls`, a third word "plain" makes one like `plain_listen`.
     advertise: where clients reach this node; by default where it listens, or, when that is
         every interface, the host of its own peer address.
     ironflow_port: where Ironflow's SDKs connect, on the host of `listen`; 0 for nowhere. None
@@ -80,7 +83,7 @@ class NodeConfig:
         means it. "auto" stores the records of a batch, which flo-python 0.1.1 sends; a payload that
         looks exactly like a batch is then taken for one.
     v1_assignment: "caller" gives tasks to workers of protocol v1 as flo-go reads them, "plain"
-        without the caller, as flo-js does.
+        without the caller, as flo-js does. Neither setting applies to `dialect_listen`.
     redis_databases: the namespaces that Redis clients get with SELECT instead of `redis0` to
         `redis15`, as {5: "cache"}. The same on all nodes.
     repair: has no effect, as a node with an empty `data_dir` gets new copies by itself.
@@ -114,6 +117,7 @@ class NodeConfig:
     http: HttpConfig
     join: tuple[Address, ...]
     zone: str
+    dialect_listen: tuple[DialectListener, ...]
     _given: tuple[int | None, int | None] = field(init=False, repr=False, compare=False)
     """`partition_count` and `replication`; None for one that was left out."""
 
@@ -148,6 +152,7 @@ class NodeConfig:
         http: HttpConfig | None = None,
         join: Iterable[Address | str] | str = (),
         zone: str = "",
+        dialect_listen: Iterable[str | DialectListener] | str = (),
     ) -> None:
         listen = address_of("listen", listen)
         place = place_of(node_id, listen, peer_listen, members, join)
@@ -163,6 +168,7 @@ class NodeConfig:
             "trusted_networks": trusted_networks_of(trusted_networks),
             "tls": tls,
             "plain_listen": optional_address("plain_listen", plain_listen),
+            "dialect_listen": listeners_of(dialect_listen),
             "advertise": optional_address("advertise", advertise),
             "ironflow_port": place.ironflow_port(ironflow_port, listen),
             "request_timeout_ms": request_timeout_ms,
@@ -190,6 +196,8 @@ class NodeConfig:
         ports = {"listen": self.listen.port, "peer_listen": self.peer_listen.port}
         ports["ironflow_port"] = self.ironflow_port
         check_plain_listen(self.plain_listen, self.tls, ports)
+        ports["plain_listen"] = self.plain_listen.port if self.plain_listen else 0
+        check_listeners(self.dialect_listen, ports, has_tls=self.tls is not None)
         if self.listen == self.peer_listen and self.listen.port:
             raise ConfigError(
                 f"listen and peer_listen are both {self.listen}: they need a port each",

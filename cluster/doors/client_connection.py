@@ -58,11 +58,14 @@ class ClientConnection(asyncio.BufferedProtocol):
         new_door: "Callable[[Link], PushingDoor] | None" = None,
         caller: "Caller | None" = None,
         only: "Door | None" = None,
+        flo: "Door | None" = None,
     ) -> None:
-        """With `new_door` or `only` the protocol is settled, else the first byte selects it."""
+        """With `new_door` or `only` the protocol is settled, else the first byte selects it.
+        `flo` replaces the gateway's door for Flo's protocol."""
         self._gateway, self._own = gateway, caller
         self._pusher = None if new_door is None else new_door(self)
-        self._requests = ClientRequests(self._pusher or only or gateway.new_door(gateway.limits))
+        door = self._pusher or only or flo or gateway.new_door(gateway.limits)
+        self._requests = ClientRequests(door)
         self._is_fixed = only is not None
         self._is_new = new_door is None
         self._has_sent = False
@@ -85,7 +88,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     # --- asyncio ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
+        self._transport = cast("asyncio.Transport", transport)
         tune(self._transport, self._gateway.limits.connection_stall_s)
         gate = self._gateway.router.admission.gate
         self._answers = ClientAnswers(

@@ -8,6 +8,7 @@ from cluster.doors.connection import Introduction
 from cluster.doors.door import Received, Replied
 from cluster.gate.ask import Asker
 from flo.wire import connection as wire
+from flo.wire.dialects import of_settings
 from flo.wire.limits import (
     V2_ANSWER_BYTES_MAX,
     V2_CURSOR_BYTES_MAX,
@@ -15,10 +16,8 @@ from flo.wire.limits import (
     VALUE_BYTES_MAX_DEFAULT,
 )
 from flo.wire.messages.action import ActionAwait, ActionInvoke
-from flo.wire.messages.stream import StreamAppend
 from flo.wire.registry import OPS
 from flo.wire.runs.action_ops import PLAIN_AWAIT, PLAIN_INVOKE
-from flo.wire.stream.sdk import unwrapped
 
 if TYPE_CHECKING:
     from cluster.config.node import Limits
@@ -63,7 +62,7 @@ class _Encoder:
 class FloDoor:
     """Implements `Door`."""
 
-    __slots__ = ("_codec", "_is_plain", "_library", "_unwraps", "_v1", "_v2", "frame_bytes_max")
+    __slots__ = ("_codec", "_is_plain", "_library", "_v1", "_v2", "frame_bytes_max")
 
     def __init__(
         self,
@@ -71,20 +70,24 @@ class FloDoor:
         *,
         v1_append: str = "raw",
         v1_assignment: str = "caller",
+        dialect: dict[int, Op] | None = None,
         name: str = "flo",
         ops: dict[int, Op] = OPS,
     ) -> None:
-        """`name` and `ops` differ where the frames travel inside another protocol."""
+        """The operations of a `dialect` replace those that the two settings select. `name` and
+        `ops` differ where the frames travel inside another protocol."""
         self._library: str | None = None
-        self._is_plain = v1_assignment == "plain"
-        """Whether the client is flo-js, which reads assignments without a caller."""
-        self._unwraps = v1_append == "auto"
+        self._is_plain = False
+        """Whether an invocation has shown flo-js, which reads assignments without a caller."""
         longer = max(0, limits.value_bytes_max - VALUE_BYTES_MAX_DEFAULT)
         self._v1 = V1._replace(door=name)
         self._v2 = V2._replace(answer_bytes_max=V2_ANSWER_BYTES_MAX + longer, door=name)
         self.frame_bytes_max = wire.REQUEST_BYTES_MAX_DEFAULT + longer
         self._codec = wire.ServerConnection(
-            max_frame_bytes=self.frame_bytes_max, max_value_bytes=limits.value_bytes_max, ops=ops
+            max_frame_bytes=self.frame_bytes_max,
+            max_value_bytes=limits.value_bytes_max,
+            ops=ops,
+            variants=of_settings(v1_append, v1_assignment) if dialect is None else dialect,
         )
 
     @property
@@ -105,9 +108,7 @@ class FloDoor:
             if self._library is None:
                 self._library = "flo" if extended else f"Flo SDK, protocol v{revision}"
             if revision == 1 and not extended:
-                if self._unwraps and isinstance(body, StreamAppend):
-                    body = unwrapped(body)
-                elif isinstance(body, ActionInvoke) and body.is_plain:
+                if isinstance(body, ActionInvoke) and body.is_plain:
                     op, self._is_plain = PLAIN_INVOKE, True
                 elif self._is_plain and isinstance(body, ActionAwait):
                     op = PLAIN_AWAIT

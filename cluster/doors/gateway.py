@@ -5,11 +5,12 @@ import os
 import resource
 import sys
 import time
+from functools import partial
 from typing import TYPE_CHECKING
 
 from cluster.doors.client_connection import ClientConnection
 from cluster.doors.flo_door import FloDoor
-from cluster.doors.handshakes import HANDSHAKES_MAX, Handshakes
+from cluster.doors.handshakes import HANDSHAKES_MAX, Handshake, Handshakes
 from cluster.doors.intake import READ_BYTES, Intake
 from cluster.doors.plain_door import PlainDoor
 from cluster.gate.refusals import CONNECTIONS_FULL, STOPPING
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from cluster.doors.connection import Connection, Seen, Successor
     from cluster.doors.door import Door, Link, SerialDoor
     from cluster.doors.runner import RequestRunner
+    from flo.wire.dialects import Dialect
     from flo.wire.status import Refusal
 
 _LINGERING_MAX = 64
@@ -66,6 +68,8 @@ class Gateway:
         self._has_counted = False
         """`_unsent` was counted since the last flush."""
         self._servers: list[asyncio.Server] = []
+        self._dialects: dict[int, Dialect] = {}
+        """By the ports that have one."""
         self.handshakes: Handshakes | None = None
         self.outer_address = ""
         """Where it listens beyond loopback; empty if it does not."""
@@ -93,6 +97,23 @@ class Gateway:
         """The same for a second address, without TLS and for Flo's own protocol alone."""
         return await self._listen(self._new_plain_connection, host, port)
 
+    async def listen_dialect(
+        self, host: str, port: int, dialect: "Dialect", *, is_plain: bool
+    ) -> None:
+        """After `listen`: an address like that one, or like that of `listen_plain`, at which
+        clients of v1 speak a dialect."""
+        self._dialects[port] = dialect
+        connect = partial(self._new_dialect_connection, dialect, is_plain)
+        if self.handshakes is None or is_plain:
+            await self._listen(connect, host, port)
+        else:
+            await self._listen(partial(Handshake, self.handshakes, connect), host, port)
+
+    def dialect_of(self, transport: asyncio.BaseTransport) -> "Dialect | None":
+        """That of the address to which a client has connected."""
+        own: object = transport.get_extra_info("sockname")
+        return self._dialects.get(own[1]) if isinstance(own, tuple) else None
+
     async def _listen(
         self, new_protocol: "Callable[[], asyncio.BaseProtocol]", host: str, port: int
     ) -> int:
@@ -106,6 +127,10 @@ class Gateway:
 
     def _new_plain_connection(self) -> ClientConnection:
         return ClientConnection(self, only=PlainDoor(self.new_door(self.limits)))
+
+    def _new_dialect_connection(self, dialect: "Dialect", is_plain: bool) -> ClientConnection:
+        door = FloDoor(self.limits, dialect=dialect.tcp)
+        return ClientConnection(self, only=PlainDoor(door) if is_plain else None, flo=door)
 
     async def close(self) -> None:
         """Stops accepting, and closes every connection once its running requests are answered and

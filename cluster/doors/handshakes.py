@@ -30,7 +30,7 @@ _QUIET_S: Final = 60.0
 
 
 class Handshakes:
-    """Those of one listener. A finished one becomes a connection of `new_protocol`.
+    """Those of one node. A finished one becomes a connection of `new_protocol`.
 
     Beyond `most`, the oldest is dropped: idle sockets must not keep clients out.
     """
@@ -60,7 +60,7 @@ class Handshakes:
         self._quiet_until: dict[str, float] = {}
 
     def accept(self) -> "Handshake":
-        return Handshake(self)
+        return Handshake(self, self.new_protocol)
 
     def add(self, handshake: "Handshake") -> None:
         if len(self.pending) >= self.most:
@@ -89,8 +89,11 @@ class Handshake(asyncio.BufferedProtocol):
     """One socket until its handshake is complete. Implements `Sender`: signing takes a millisecond,
     so handshakes take turns with requests."""
 
-    def __init__(self, owner: Handshakes) -> None:
+    def __init__(
+        self, owner: Handshakes, new_protocol: "Callable[[], asyncio.BufferedProtocol]"
+    ) -> None:
         self._owner = owner
+        self._new_protocol = new_protocol
         self._raw: asyncio.Transport
         self._timer: asyncio.TimerHandle | None = None
         self._cipher: Cipher | None = None
@@ -100,7 +103,7 @@ class Handshake(asyncio.BufferedProtocol):
         self._is_over = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._raw = cast(asyncio.Transport, transport)
+        self._raw = cast("asyncio.Transport", transport)
         self._timer = self._owner.loop.call_later(self._owner.wait_s, self._time_out)
         self._owner.add(self)
 
@@ -161,7 +164,7 @@ class Handshake(asyncio.BufferedProtocol):
             return
         cipher.flush(self._raw)
         self._leave()
-        TlsTransport(self._raw, cipher, owner.buffer, owner.new_protocol()).start()
+        TlsTransport(self._raw, cipher, owner.buffer, self._new_protocol()).start()
 
     def _refuse(self, why: bytes) -> None:
         """Drops input for a moment: closing at once would reset the connection, and lose `why`."""

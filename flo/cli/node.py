@@ -182,7 +182,8 @@ def _effective(chosen: Configuration, config: "NodeConfig") -> dict[str, Value |
     for row in settings_of(parts):
         value = getattr(parts[row.table], row.field, chosen[row.place].value)
         is_place = row.field in ("node_id", "members", "replication")
-        if row.field in ("join", "zone", "trusted_networks") or (is_place and config.join):
+        is_text = row.field in ("join", "zone", "trusted_networks", "dialect_listen")
+        if is_text or (is_place and config.join):
             value = chosen[row.place].value
         elif row.field == "members":
             value = ",".join(

@@ -111,6 +111,7 @@ class ServerConnection:
         "_oversized",
         "_payload_bytes_max",
         "_value_bytes_max",
+        "_variants",
     )
 
     def __init__(
@@ -119,8 +120,11 @@ class ServerConnection:
         max_frame_bytes: int = REQUEST_BYTES_MAX_DEFAULT,
         max_value_bytes: int = VALUE_BYTES_MAX_DEFAULT,
         ops: dict[int, Op] = OPS,
+        variants: dict[int, Op] | None = None,
     ) -> None:
+        """`variants`: the operations of a dialect. They apply to v1 requests without our tags."""
         self._ops = ops
+        self._variants = variants or None
         self._buffer = FrameBuffer()
         self._closed = False
         self._oversized: Oversized | None = None
@@ -234,6 +238,9 @@ class ServerConnection:
                 context = payload.context
                 if payload.options:
                     context = read_context(payload.options)
+                if context is None and self._variants is not None and code in self._variants:
+                    op = self._variants[code]
+                    codec = op.v1
             elif code in V2_TABLE_CODES:
                 payload = split_table_payload(data, start, end)
             elif codec is not None and length:

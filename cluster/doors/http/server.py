@@ -123,8 +123,9 @@ class HttpServer:
             connection.refuse(self.refuse(STOPPING) if is_accepted else answer)
             return
         agent = request.header(b"user-agent")
+        dialect = gateway.dialect_of(connection.transport)
         successor = ClientConnection(
-            gateway, lambda link: WebSocketDoor(self._config, gateway.loop, link, agent)
+            gateway, lambda link: WebSocketDoor(self._config, gateway.loop, link, agent, dialect)
         )
         gateway.replace(connection, successor)
         unread = connection.hand_on(successor)

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from cluster.config.node import NodeConfig
     from cluster.doors.door import Link
     from cluster.primitives.operation import Answer
+    from flo.wire.dialects import Dialect
     from flo.wire.status import Refusal
 
 PING_S = 30.0
@@ -34,7 +35,12 @@ class WebSocketDoor(PushingDoor):
     """Answers leave in any order, each in a message of its own: clients match them by their ids."""
 
     def __init__(
-        self, config: NodeConfig, loop: asyncio.AbstractEventLoop, link: Link, agent: bytes
+        self,
+        config: NodeConfig,
+        loop: asyncio.AbstractEventLoop,
+        link: Link,
+        agent: bytes,
+        dialect: Dialect | None = None,
     ) -> None:
         self._limits = config.limits
         self._loop = loop
@@ -44,6 +50,7 @@ class WebSocketDoor(PushingDoor):
             config.limits,
             v1_append=config.v1_append,
             v1_assignment=config.v1_assignment,
+            dialect=None if dialect is None else dialect.websocket,
             name="websocket",
             ops=WEBSOCKET_OPS,
         )

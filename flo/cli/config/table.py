@@ -192,6 +192,16 @@ _NODE = (
     ),
     Setting(
         "node",
+        "dialect_listen",
+        Kind.LIST,
+        None,
+        "Addresses for upstream SDKs of another dialect, as flo-js 127.0.0.1:9010.",
+        unset="none",
+        flag="--dialect-listen",
+        metavar="LIST",
+    ),
+    Setting(
+        "node",
         "v1_append",
         Kind.TEXT,
         "raw",

@@ -37,7 +37,7 @@ def test_every_setting_is_printed_with_its_source(tmp_path: Path) -> None:
     document = tomllib.loads(text)
     given = {f"{table}.{name}" for table in TABLES for name in document[table]}
     unset = {"node.advertise", "node.secret_file", "redis.databases", "http.origins", "http.hosts"}
-    unset |= {"node.encryption_key_file", "client.cluster_identity"}
+    unset |= {"node.encryption_key_file", "client.cluster_identity", "node.dialect_listen"}
     unset |= {"node.trusted_networks", "node.plain_listen", "node.join", "node.zone"}
     unset |= {"tls.certificate", "tls.key", "tls.client_ca"}
     unset |= {"client.key_file", "client.tls_ca", "client.tls_cert", "client.tls_key"}
