@@ -111,6 +111,18 @@ def plain_rules(lines: str, timezone: str | None = None) -> tuple[str, str]:
     return plain if plain == lines else plain.strip(), "UTC" if timezone is None else timezone
 
 
+def split_seconds(rules: str) -> tuple[str, str]:
+    """Plain rules of five fields, and the seconds that those of six fields have in front, with `;`
+    between. The seconds are empty if all are 0."""
+    pairs = [
+        rule.split(maxsplit=1) if len(rule.split()) == len(FIELDS) + 1 else ["0", rule]
+        for rule in rules.split(";")
+    ]
+    seconds = [first for first, _ in pairs]
+    rest = ";".join([_plain_rule(rule) for _, rule in pairs])
+    return rest, "" if set(seconds) == {"0"} else ";".join(seconds)
+
+
 def warn_of_long_steps(rules: str) -> None:
     """Logs each step of valid, plain rules that never gets to a second value."""
     for rule in rules.split(";"):

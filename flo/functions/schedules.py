@@ -119,7 +119,7 @@ class ScheduleOperations:
         last_run = run_of_slot(self._gateway, name, memo.last_ms)
         return ScheduleInfo(
             function=text_of(name),
-            cron=schedule.cron or None,
+            cron=schedule.rules or None,
             interval_ms=schedule.interval_ms or None,
             timezone=schedule.timezone,
             max_concurrent=schedule.max_concurrent,

@@ -151,6 +151,13 @@ async def test_a_handler_without_a_stated_right_needs_them_all(door):
         assert answer.status_code == status
 
 
+async def test_a_key_may_come_in_the_header_of_the_projection_runner(door):
+    door.gate.set_table(keys(ADMIN))
+    for key, status in (("k", 201), ("other", 401)):
+        answer = await door.http.get("/do/x", headers={"x-ironflow-api-key": key})
+        assert answer.status_code == status
+
+
 async def test_a_node_that_lacks_keys_says_so_and_ends_what_waits(door):
     waiting = asyncio.create_task(door.http.post(SYNC, json={"event": "wait"}))
     await until(lambda: door.waiting)

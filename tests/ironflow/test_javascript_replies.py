@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.ironflow.kit import Poller, done
+
 NODE = {"user-agent": "node"}
 BROWSER = {"user-agent": "Mozilla/5.0"}
 GENERATED = {"connect-protocol-version": "1"}
@@ -30,3 +32,59 @@ def test_a_payload_that_is_no_object_is_in_the_field_that_its_client_reads(http,
         assert input_for(plain) == {"input": value, "inputValue": value}
     for strict in ({}, NODE | GENERATED, BROWSER | GENERATED):
         assert input_for(strict) == {"inputValue": value}
+
+
+def failed(http, step_count=1):
+    run, worker = started(http, {}), Poller(http, "f")
+    job = worker.job()
+    steps = [done(job, f"s{number}", [number]) for number in range(step_count)]
+    error = {"message": "no", "retryable": False}
+    worker.put(job, status="failed", error=error, steps=steps).raise_for_status()
+    return run
+
+
+def test_time_travel_has_the_documented_fields_beside_the_standard_ones(http):
+    run = failed(http)
+    request = {"run_id": run, "step_id": f"{run}:s0:0", "timestamp": "2100-01-01T00:00:00.000Z"}
+    step = {"id": request["step_id"], "name": "s0", "status": "completed", "output": [0]}
+    for method, added in (
+        ("GetRunStateAt", {"runId": run, "status": "failed", "steps": [step]}),
+        ("GetStepOutputAt", {"outputValue": [0]}),
+    ):
+        standard = ask(http, f"TimeTravelService/{method}", request, GENERATED)
+        added["timestamp"] = request["timestamp"]
+        assert not added.keys() & standard.keys()
+        assert ask(http, f"TimeTravelService/{method}", request) == standard | added
+
+
+def test_an_audit_trail_has_all_entries_and_both_spellings(http):
+    trail = ask(http, "AuditService/GetAuditTrail", {"run_id": failed(http, 110)})
+    assert len(trail["entries"]) == trail["total_count"] == trail["totalCount"] > 110
+    assert trail["entries"] == [
+        {
+            "id": it["id"],
+            "type": it["event_type"],
+            "timestamp": it["createdAt"],
+            "data": it["payload"],
+        }
+        for it in trail["events"]
+    ]
+
+
+def test_a_resumed_run_has_both_spellings(http):
+    run = http.post("/api/v1/runs/resume", json={"run_id": failed(http)}, headers=NODE).json()
+    assert (run["functionId"], run["createdAt"]) == (run["function_id"], run["created_at"])
+
+
+def test_a_schema_comes_with_its_document(http):
+    path, document = "/api/v1/events/schemas", {"type": "object"}
+    body = {"event_name": "a", "version": 1, "schema_json": '{"type":"object"}'}
+    found = [http.post(path, json=body, headers=NODE).json()]
+    found += [http.get(path + tail, headers=NODE).json() for tail in ("/a", "/a/1")]
+    found += http.get(path, headers=NODE).json()["schemas"]
+    assert [each["schema"] for each in found] == [document] * 4
+
+
+def test_a_webhook_source_suits_the_older_and_the_newer_sdk(http):
+    source = ask(http, "WebhookService/CreateWebhookSource", {"name": "shop", "event_prefix": "p"})
+    assert (source["name"], source["eventPrefix"], source["event_prefix"]) == ("shop", "p", "p")

@@ -14,6 +14,8 @@ from starlette.applications import Starlette
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Mount
 
+from cluster.engine.ironflow.runs.runs import read
+from cluster.engine.push.poster import retry_after_ms
 from flo import App, FloClient
 from flo.functions._store.endpoints import endpoint_of
 from tests.integration.functions.kit import PATIENCE_S, error_of, seen
@@ -216,6 +218,56 @@ async def test_a_call_without_a_timeout_has_that_of_the_dialect(shop, monkeypatc
     monkeypatch.setattr(ironflow, "TIMEOUT_MS", 50)
     async with shop.pushed([echo(retry=ONCE, timeout=None)], answering(lambda _: asyncio.Future())):
         assert "did not answer within 0.05 s" in await error_of(await shop.emit("echo"))
+
+
+def test_a_call_has_the_ten_minutes_of_a_function_by_default():
+    from cluster.engine.push import ironflow
+
+    assert ironflow.TIMEOUT_MS == 600_000
+
+
+async def test_retry_after_replaces_the_pause_of_a_function(shop):
+    answers = [JSONResponse({"status": "completed", "result": 7})]
+    answers.append(Response(status_code=429, headers={"retry-after": "1"}))
+
+    async def handle(_request):
+        return answers.pop()
+
+    slowly = {"max_attempts": 2, "initial_delay": 3600, "max_delay": 3600}
+    async with shop.pushed([echo(retry=slowly)], answering(handle)):
+        assert await (await shop.emit("echo")).result(timeout=PATIENCE_S) == 7
+
+
+async def test_retry_after_delays_a_function_of_an_app(shop):
+    async def handle(_request):
+        return Response(status_code=503, headers={"retry-after": "1800"})
+
+    app, gateway = App(), shop.flo.runs._gateway
+    app.function(name="f")(lambda: None)
+    async with shop.port.serving(answering(handle)):
+        await shop.flo.new_endpoint(app, url=shop.port.url, unsigned=True).announce()
+        run = await shop.flo.start("f")
+        async with asyncio.timeout(PATIENCE_S):
+            while not (details := await read(gateway, run.id)).error:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+    assert details.summary.due_ms - details.summary.created_ms >= 1_800_000
+
+
+@pytest.mark.parametrize(
+    ("header", "ms"),
+    [
+        ("120", 120_000),
+        ("9" * 5000, 3_600_000),
+        ("Thu, 01 Jan 1970 00:01:00 GMT", 50_000),
+        ("Thu Jan  1 00:01:00 1970", 50_000),
+        ("Thu, 01 Jan 1970 00:00:01 GMT", None),
+        ("Thu, 01 Jan 99999999999 00:00:01 GMT", None),
+        *[(each, None) for each in ("", "0", "-1", "soon")],
+    ],
+    ids=lambda value: str(value)[:40],
+)
+def test_retry_after_has_seconds_or_a_date_and_a_limit(header, ms):
+    assert retry_after_ms(header, 10) == ms
 
 
 async def test_the_endpoint_goes_with_the_mode_or_the_function(shop):

@@ -33,13 +33,16 @@ class Dialect:
     # Replies
     reads_twins: bool = True
     """Otherwise it looks for a payload that is no object in `x`, and not in `xValue`."""
+    gets_added_fields: bool = False
+    """Those of `http.added_fields`, and both spellings where the SDK's versions differ."""
 
 
 STANDARD = Dialect("ironflow-py, the Go SDK and unknown clients")
-BROWSER = Dialect("@ironflow/browser", reads_twins=False)
+BROWSER = Dialect("@ironflow/browser", reads_twins=False, gets_added_fields=True)
 NODE = Dialect(
     "@ironflow/node",
     reads_twins=False,
+    gets_added_fields=True,
     reads_failed_steps=False,
     streams_steps=False,
     streams_plain_values=False,

@@ -54,7 +54,7 @@ class Call:
         try:
             await (self._post_notice() if self._endpoint.dialect == FLO else self._post_job())
         except CallError as error:
-            await self._fail(self._text_of(error))
+            await self._fail(self._text_of(error), error.retry_after_ms)
         except Exception as error:
             if not isinstance(error, FloError):
                 _logger.error("%s was not pushed", self, exc_info=error)
@@ -110,17 +110,20 @@ class Call:
             text = self._text_of(error)
             _logger.warning("%s: %s", self, text)
             # As a worker's failure, so that the function's rules of retry apply.
-            await ironflow.report(gateway, self._worker, job, ironflow.failure(text))
+            await ironflow.report(
+                gateway, self._worker, job, ironflow.failure(text, error.retry_after_ms)
+            )
 
     def _text_of(self, error: CallError) -> str:
         return f"the endpoint {shown(self._endpoint.url)} {error}"
 
-    async def _fail(self, text: str) -> None:
+    async def _fail(self, text: str, pause_ms: int | None = None) -> None:
         """Without the task's number, as reports of it may have been sent. If the task is over, the
         run has another holder or none, and this is refused."""
         self.is_reporting = True
         run, error = self._task.run, cut(text, TEXT_BYTES_MAX)
         body = RunReport(self._gateway.namespace, run, 0, 1, self._worker, Next.AGAIN.value, error)
+        body = body._replace(amount=pause_ms)
         with suppress(FloError):
             await insist(partial(self._gateway.write, body, slot_of_id(run)))
             _logger.warning("%s: %s", self, text)

@@ -1,7 +1,7 @@
 """Ironflow's dialect: a call has the job of a polling worker, and its answer is the report."""
 
 from cluster.engine.ironflow.calls import ApiError, Message
-from cluster.engine.ironflow.runs import jobs, reports
+from cluster.engine.ironflow.runs import definitions, jobs, reports
 from cluster.engine.ironflow.values import dump, load
 from cluster.engine.push.poster import CallError
 from flo._rpc.retry_loop import insist
@@ -9,7 +9,7 @@ from flo.exceptions import FloError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.push import digest, signature
 
-TIMEOUT_MS = 10_000
+TIMEOUT_MS = definitions.TIMEOUT_MS
 job_of = jobs.job_of
 
 _STATUSES = ("completed", "yielded", "failed")
@@ -57,8 +57,9 @@ def outcome_of(answer: bytes) -> Message:
     return outcome | {"steps": fields.get("steps") or [], "output": fields.get("result")}
 
 
-def failure(text: str) -> Message:
-    return {"status": "failed", "error": {"message": text, "code": "PUSH", "retryable": True}}
+def failure(text: str, retry_after_ms: int | None) -> Message:
+    error = {"message": text, "code": "PUSH", "retryable": True, "retry_after_ms": retry_after_ms}
+    return {"status": "failed", "error": error}
 
 
 async def report(gateway: Gateway, worker: bytes, job: Message, outcome: Message) -> None:

@@ -5,8 +5,11 @@ import json
 import os
 import socket
 import ssl
+import time
 from collections.abc import Mapping
 from contextlib import suppress
+from email.utils import mktime_tz, parsedate_tz
+from math import ceil
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -18,6 +21,7 @@ from flo.functions._store.push import SIGNING_KEY
 ANSWER_BYTES_MAX = 8 << 20
 """Also after it is inflated."""
 CONNECT_S = 10.0
+RETRY_AFTER_S_MAX = 3600
 _ERROR_BYTES_MAX = 16 << 10
 _IDLE_S = 1.0
 """Less than servers keep an idle connection: a call on one that they are closing would fail."""
@@ -26,6 +30,10 @@ _SET_KEY = f"`flo secret set {SIGNING_KEY}`"
 
 class CallError(Exception):
     """The endpoint has not served the task. The text goes on after "the endpoint <URL>"."""
+
+    def __init__(self, text: str, retry_after_ms: int | None = None) -> None:
+        super().__init__(text)
+        self.retry_after_ms = retry_after_ms
 
 
 class Poster:
@@ -65,7 +73,8 @@ class Poster:
         except (aiohttp.ClientError, OSError, ValueError, ValidationError) as error:
             raise CallError(_failure(error, timeout_ms)) from None
         if not is_good:
-            raise CallError(_refusal(answer, data or b"", is_signed=bool(signature)))
+            pause_ms = retry_after_ms(answer.headers.get("retry-after", ""), time.time())
+            raise CallError(_refusal(answer, data or b"", is_signed=bool(signature)), pause_ms)
         if data is None:
             raise CallError(
                 f"answered with more than {ANSWER_BYTES_MAX} bytes: store large results elsewhere,"
@@ -85,6 +94,17 @@ def new_socket(address: aiohttp.AddrInfoType) -> socket.socket:
 def shown(url: str) -> str:
     """Without the query, which may hold a token."""
     return url.partition("?")[0].partition("#")[0][:200]
+
+
+def retry_after_ms(header: str, now_s: float) -> int | None:
+    """The pause that a header `Retry-After` asks for, in seconds or by a date. None for none."""
+    seconds = 0.0
+    with suppress(ValueError, OverflowError):
+        if header.isdecimal():
+            seconds = float(header)
+        elif date := parsedate_tz(header):
+            seconds = mktime_tz(date) - now_s
+    return ceil(1000 * min(seconds, RETRY_AFTER_S_MAX)) if seconds > 0 else None
 
 
 async def _read(answer: aiohttp.ClientResponse, bytes_max: int) -> bytes | None:

@@ -5,13 +5,13 @@ cronsim steps by whole hours, which misses times in zones that shift by 30 minut
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta, tzinfo
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
-from flo._validation.cron_lines import ALIASES
+from flo._validation.cron_lines import ALIASES, Field, term_of
 from flo.exceptions import ValidationError
 
 RULE_LENGTH_MAX = 255
@@ -25,6 +25,7 @@ _ALLOWED = {
     "day-of-week": "0 to 7, or SUN to SAT",
 }
 _ZONE = re.compile(r"[A-Z][\w+-]{0,30}(/[\w+-]{1,30}){0,2}", re.ASCII)
+_SECOND = Field("second", range(60))
 _DAY_S = 86_400
 _YEARS_MAX = 50
 """How far a search goes. The calendar repeats after 28 years, or 40 around the year 2100."""
@@ -49,11 +50,14 @@ class Interval:
 class Cron:
     """Rules in a time zone, separated by `;`: the slots of them all. Raises ValidationError."""
 
-    def __init__(self, rules: str, timezone: str) -> None:
+    def __init__(self, rules: str, timezone: str, seconds: str = "") -> None:
         count = rules.count(";") + 1
         if count > RULES_MAX:
             raise ValidationError(f"{count} cron rules in one schedule: at most {RULES_MAX}")
-        self.rules = [Rule(rule, timezone) for rule in rules.split(";")]
+        plain = [Rule(rule, timezone) for rule in rules.split(";")]
+        self.rules: Sequence[Rule | RuleWithSeconds] = plain
+        if seconds:
+            self.rules = list(map(RuleWithSeconds, plain, seconds.split(";")))
 
     def after(self, ms: int) -> int | None:
         """The first slot later than `ms`."""
@@ -122,9 +126,47 @@ class Rule:
         return [] if first > second else sorted({first, second})
 
 
-def _checked(rule: str) -> str:
+class RuleWithSeconds:
+    """Some seconds of each minute that a rule matches. Raises ValidationError."""
+
+    def __init__(self, minutes: Rule, seconds: str) -> None:
+        self.text = f"{seconds} {minutes.text}"
+        self._minutes = minutes
+        _check_length(self.text)
+        terms = [term_of(each, _SECOND) for each in seconds.split(",")]
+        if None in terms:
+            raise ValidationError(
+                f"cron rule {self.text!r} has a bad second: give 0 to 59; also *, a list (1,3), a"
+                " range (1-5) or a step (*/2)"
+            )
+        self._offsets = sorted({1000 * each for term in terms if term for each in term.values})
+
+    def after(self, ms: int) -> int | None:
+        """The first slot later than `ms`."""
+        minute = self._minutes.after(ms - self._offsets[-1])
+        return (
+            None
+            if minute is None
+            else next(minute + it for it in self._offsets if minute + it > ms)
+        )
+
+    def latest(self, ms: int) -> int | None:
+        """The last slot not later than `ms`."""
+        minute = self._minutes.latest(ms - self._offsets[0])
+        return (
+            None
+            if minute is None
+            else max(minute + it for it in self._offsets if minute + it <= ms)
+        )
+
+
+def _check_length(rule: str) -> None:
     if len(rule) > RULE_LENGTH_MAX:
         raise ValidationError(f"cron rule of {len(rule)} characters: at most {RULE_LENGTH_MAX}")
+
+
+def _checked(rule: str) -> str:
+    _check_length(rule)
     plain = ALIASES.get(rule.strip().lower(), rule)
     count = len(plain.split())
     if count != 5:

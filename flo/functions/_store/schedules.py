@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from flo._util.durations import amount_of
 from flo._validation.checks import within
-from flo._validation.cron_lines import plain_rules, warn_of_long_steps
+from flo._validation.cron_lines import plain_rules, split_seconds, warn_of_long_steps
 from flo.argument_types import Duration
 from flo.exceptions import ConflictError, NotFoundError, ValidationError
 from flo.functions._store import system_keys as _system
@@ -34,7 +34,7 @@ FUNCTION_BYTES_MAX = NAME_BYTES_MAX - len(SCHEDULE)
 _SETTINGS = Settings(attempts=U32_MAX, lease_ms=10_000, backoff_max_ms=10_000, keep_ms=1000)
 _PRIORITY = 200
 """A slot does not wait behind a backlog of workflow steps."""
-_LATER_FIELDS = ("overlap", "coalesce")
+_LATER_FIELDS = ("overlap", "coalesce", "seconds")
 """Stored only if they are set, so a worker of 0.12.0 finds its schedule unchanged."""
 
 
@@ -53,6 +53,17 @@ class Schedule(NamedTuple):
     """If false, a slot is skipped while the run of the previous one has not ended."""
     coalesce: bool = False
     """A slot is skipped while no worker has begun the run of the previous one."""
+    seconds: str = ""
+    """The field of seconds for each rule, with `;` between. It is kept apart, since engines up to
+    0.12.0 refuse a rule of six fields. They start a run at second 0 instead."""
+
+    @property
+    def rules(self) -> str:
+        """`cron`, with the seconds in front of each rule that has some."""
+        if not self.seconds:
+            return self.cron
+        pairs = zip(self.seconds.split(";"), self.cron.split(";"), strict=True)
+        return ";".join([rule if at == "0" else f"{at} {rule}" for at, rule in pairs])
 
     def ruled(self, overlap: bool, coalesce: bool) -> "Schedule":
         """Engines up to 0.12.0 know only `max_concurrent`, which also counts other runs."""
@@ -139,7 +150,7 @@ def slots_of(schedule: Schedule) -> "Cron | Interval":
     from flo.functions._store.cron import Cron, Interval
 
     if schedule.cron:
-        return Cron(schedule.cron, schedule.timezone)
+        return Cron(schedule.cron, schedule.timezone, schedule.seconds)
     return Interval(schedule.interval_ms)
 
 
@@ -159,7 +170,7 @@ def check_schedule(schedule: Schedule) -> None:
         return
     from flo.functions._store.cron import Cron
 
-    for rule in Cron(schedule.cron, schedule.timezone).rules:
+    for rule in Cron(schedule.cron, schedule.timezone, schedule.seconds).rules:
         # Any date will do, since the calendar repeats. This one is in 2026.
         if rule.after(1_770_000_000_000) is None:
             raise ValidationError(
@@ -167,10 +178,13 @@ def check_schedule(schedule: Schedule) -> None:
             )
 
 
-def cron_schedule(lines: str, timezone: str | None = None) -> Schedule:
+def cron_schedule(
+    lines: str, timezone: str | None = None, *, with_seconds: bool = False
+) -> Schedule:
     """The schedule of cron lines as a user gives them. Raises ValidationError."""
     rules, zone = plain_rules(lines, timezone)
-    schedule = Schedule(cron=rules, timezone=zone)
+    rules, seconds = split_seconds(rules) if with_seconds else (rules, "")
+    schedule = Schedule(cron=rules, timezone=zone, seconds=seconds)
     check_schedule(schedule)
     warn_of_long_steps(rules)
     return schedule
@@ -286,7 +300,7 @@ def changed(old: Stored | None, schedule: Schedule, now_ms: int) -> Stored:
     new = old._replace(schedule=schedule, resumed=old.resumed and schedule.paused)
     if old.paused != new.paused or (old.paused and before != schedule):
         return new._replace(since_ms=now_ms, owed_ms=0)
-    if before[:3] == schedule[:3]:
+    if before[:3] == schedule[:3] and before.seconds == schedule.seconds:
         return new
     last_ms = slots_of(before).latest(now_ms) or 0
     return new._replace(since_ms=now_ms, owed_ms=last_ms if last_ms > old.since_ms else old.owed_ms)

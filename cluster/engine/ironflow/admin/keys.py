@@ -53,6 +53,8 @@ def _right_of(roles: list[object]) -> int:
 
 
 def _order_of(body: Message) -> KeyOrder:
+    if "envId" in body and "env_id" not in body:  # As the page of the JavaScript SDK has it.
+        body = {"env_id" if name == "envId" else name: value for name, value in body.items()}
     # A misspelt field would make a key that reaches further, or lasts longer, than was meant.
     if unknown := body.keys() - _FIELDS:
         raise invalid(f"a key has no field {min(unknown)!r:.40}: it has {', '.join(_FIELDS[:5])}")

@@ -66,5 +66,5 @@ async def step_output(call: Call, request: Message) -> Message:
         raise steps.no_step(wanted)
     then = past_of(history, at_ms).steps
     if tries := steps.present(then.items()).get(step.id):
-        return _snapshot(history, then[tries[-1]], tries, at_ms)
-    return {"step_id": steps.id_of(run_id, step), "status": "pending"}
+        return {**_snapshot(history, then[tries[-1]], tries, at_ms), "timestamp": at_ms}
+    return {"step_id": steps.id_of(run_id, step), "status": "pending", "timestamp": at_ms}

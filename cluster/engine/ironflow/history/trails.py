@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from cluster.engine.ironflow import dialects
 from cluster.engine.ironflow.calls import Call, Message, invalid
 from cluster.engine.ironflow.runs import functions, runs, steps
 from cluster.engine.ironflow.runs.inputs import event_of_run
@@ -136,7 +137,9 @@ def _payload(history: History, entry: RunEntry) -> Message:
 async def trail(call: Call, request: Message) -> Message:
     names = "event_type", "from_timestamp", "to_timestamp"
     wanted = filter_of(*[request.get(name, "") for name in names])
-    page = Page(call, request.get("limit", 0))
+    # `getAuditTrail` of Node names no limit, and cannot ask for a second page.
+    is_one_page = dialects.of_reader(call.headers).gets_added_fields
+    page = Page(call, request.get("limit", functions.PAGE_MAX if is_one_page else 0))
     history = await runs.read_history(call.gateway, request.get("run_id", ""))
     marks = wanted.marks(history)
     is_whole = page.add(history, after(marks, request.get("cursor", "")))

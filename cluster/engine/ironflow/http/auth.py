@@ -12,6 +12,7 @@ from cluster.engine.ironflow.permissions import ANY_KEY, AUDITED, OF_CLUSTER, PU
 from flo.exceptions import NotFoundError, ValidationError
 from flo.wire.messages.access import ADMIN, READ
 
+_KEY_HEADER = "x-ironflow-api-key"
 _NAME_MAX = 512
 _WITHDRAWN = Denial("unauthenticated", "the call has no valid API key any more: see `flo key list`")
 
@@ -40,7 +41,9 @@ class Admission:
         if name in PUBLIC:
             self._task = None
             return b"default"
-        key = _bearer(headers) or (query.get("token", "").encode() if self._is_socket else b"")
+        key = _bearer(headers) or headers.get(_KEY_HEADER, "").strip().encode("latin-1")
+        if self._is_socket and not key:
+            key = query.get("token", "").encode()
         _raise(visit.present(key) if key else None)
         _raise(visit.refuse(ANY_KEY, None, name))
         namespace = namespace_of(headers, query, visit.home)

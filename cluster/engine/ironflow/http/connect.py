@@ -6,6 +6,7 @@ from typing import NamedTuple
 from cluster.engine.ironflow import dialects, values
 from cluster.engine.ironflow.calls import ApiError, Message, invalid
 from cluster.engine.ironflow.errors import too_large
+from cluster.engine.ironflow.http import added_fields
 from cluster.engine.ironflow.http import json_codec as json_form
 from cluster.engine.ironflow.http import protobuf_codec as binary_form
 from cluster.engine.ironflow.http.bodies import Body, GoneError, Receive
@@ -32,8 +33,11 @@ class Codec(NamedTuple):
     def encode(self, reply: Message) -> bytes:
         shape = METHODS[self.method][1]
         if self.content_type.endswith("json"):
-            skew = json_form.skew_of(self.method, reads_twins=self.dialect.reads_twins)
-            return json_form.encode(shape, reply, skew)
+            is_extended = self.dialect.gets_added_fields
+            added = added_fields.of_reply(self.method, reply) if is_extended else None
+            return json_form.encode(
+                shape, reply, json_form.skew_of(self.method, self.dialect), added
+            )
         return binary_form.encode(shape, reply)
 
 

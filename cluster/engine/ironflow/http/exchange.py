@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from websockets.frames import Frame, Opcode
 
-from cluster.engine.ironflow import errors, values
+from cluster.engine.ironflow import dialects, errors, values
 from cluster.engine.ironflow.calls import (
     ApiError,
     Batch,
@@ -19,7 +19,7 @@ from cluster.engine.ironflow.calls import (
     Socket,
     Watch,
 )
-from cluster.engine.ironflow.http import connect
+from cluster.engine.ironflow.http import added_fields, connect
 from cluster.engine.ironflow.http.bodies import SMALL_BYTES, Body, GoneError, Receive
 from cluster.engine.ironflow.permissions import PROBES
 
@@ -120,6 +120,9 @@ class Exchange:
                 await route.unread(call, error)
             raise
         reply = await route.handle(call._replace(body=body))
+        if self.name in added_fields.CALLS and dialects.of_request(self.headers).gets_added_fields:
+            added = added_fields.of_reply(self.name, reply.body)
+            reply = reply._replace(body=cast(Message, reply.body) | added)
         headers = [(name.encode(), value.encode()) for name, value in reply.headers]
         if reply.body is None or isinstance(reply.body, bytes):
             await self.answer(reply.status, headers, reply.body or b"")

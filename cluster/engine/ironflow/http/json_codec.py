@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from cluster.engine.ironflow import values
 from cluster.engine.ironflow.calls import ApiError, Message, invalid
+from cluster.engine.ironflow.dialects import Dialect
 from cluster.engine.ironflow.schema import (
     ENUMS,
     INTEGERS,
@@ -42,6 +43,7 @@ class Skew(NamedTuple):
     snake_case: bool = False
     plain_payloads: bool = False
     """What is no object is in the payload's own field as well as in its twin."""
+    both_cases: bool = False
 
 
 _STANDARD = Skew()
@@ -51,12 +53,16 @@ _SKEWS = {
     "IronflowService/InjectStepOutput": Skew(json_as_text=True),
     "WebhookService": Skew(snake_case=True),
 }
+_READ_IN_BOTH_CASES = ("AuditService", "WebhookService")
 
 
 @cache
-def skew_of(method: str, *, reads_twins: bool = True) -> Skew:
-    skew = _SKEWS.get(method) or _SKEWS.get(method.partition("/")[0], _STANDARD)
-    return skew._replace(plain_payloads=not reads_twins)
+def skew_of(method: str, dialect: Dialect) -> Skew:
+    service = method.partition("/")[0]
+    return (_SKEWS.get(method) or _SKEWS.get(service, _STANDARD))._replace(
+        plain_payloads=not dialect.reads_twins,
+        both_cases=dialect.gets_added_fields and service in _READ_IN_BOTH_CASES,
+    )
 
 
 def decode(shape: str, body: bytes) -> Message:
@@ -64,8 +70,12 @@ def decode(shape: str, body: bytes) -> Message:
     return _read(shape, values.load_object(body))
 
 
-def encode(shape: str, message: Message, skew: Skew = _STANDARD) -> bytes:
-    return values.dump(_written(shape, message, skew))
+def encode(
+    shape: str, message: Message, skew: Skew = _STANDARD, added: Message | None = None
+) -> bytes:
+    """`added` are further fields, as JSON has them."""
+    written = _written(shape, message, skew)
+    return values.dump(added | written if added else written)
 
 
 @cache
@@ -192,6 +202,8 @@ def _written(shape: str, message: Message, skew: Skew) -> dict[str, object]:
                 written[spelled(name)] = value
         else:
             written[spelled(name)] = _text(field.kind, value, skew)
+        if skew.both_cases and spelled(name) in written:
+            written[name] = written[camel(name)] = written[spelled(name)]
     return written
 
 

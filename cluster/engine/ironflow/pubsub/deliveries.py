@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from cluster.engine import expressions
 from cluster.engine.ironflow.calls import Batch, Message, Site
+from cluster.engine.ironflow.pubsub.field_filters import field_filter_of
 from cluster.engine.ironflow.shared_state import Sharing
 from cluster.engine.ironflow.values import stored, time_text
 from flo.functions._sourcing.log import Log, sequence_of
@@ -75,7 +76,8 @@ class Selection:
         """Raises ValidationError."""
         self.choice = Choice(pattern)
         self.filter = expression
-        if expression:
+        self._short = field_filter_of(expression)
+        if expression and self._short is None:
             expressions.check(expression, _VARIABLES)
 
     async def pick(self, records: Sequence[StreamRecord]) -> list[StreamRecord]:
@@ -84,6 +86,8 @@ class Selection:
         return [each.record for each in await Page(records).select(self)]
 
     def holds(self, delivery: Delivery) -> bool:
+        if self._short is not None:
+            return self._short.holds(delivery.data)
         return not self.filter or expressions.holds(
             self.filter,
             {

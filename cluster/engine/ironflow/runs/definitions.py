@@ -5,6 +5,8 @@ is kept in the function's `about`. It has a `status` while that is not `active`.
 """
 
 import json
+import re
+from math import ceil
 from time import monotonic
 from weakref import WeakKeyDictionary
 
@@ -14,7 +16,7 @@ from cluster.engine.ironflow.calls import Message, invalid
 from cluster.engine.ironflow.runs.inputs import input_of, path_into
 from cluster.engine.ironflow.values import dump
 from flo._validation.checks import within
-from flo._validation.cron_lines import plain_rules
+from flo._validation.cron_lines import plain_rules, split_seconds
 from flo.functions._store.arguments import name_of
 from flo.functions._store.endpoints import Endpoint, check_url
 from flo.functions._store.event_records import event_name
@@ -33,11 +35,15 @@ LOSSES_MAX = 10
 STICKY_MS = 5000
 """How long a run with an actor key waits for the worker that had that key last."""
 TRIGGERS_MAX = 64
+TIMEOUT_MS = 600_000
+"""Of a function that names none."""
 ATTEMPTS_MAX = 5000
 """Each may store a failed step."""
 
 _DAY_MS = 86_400_000
-_KEEP_MS = {"7d": 7 * _DAY_MS, "30d": 30 * _DAY_MS, "90d": 90 * _DAY_MS, "forever": 0}
+_RETENTION = re.compile(r"([1-9][0-9]{0,5})([hdwy])")
+_UNIT_MS = {"h": _DAY_MS // 24, "d": _DAY_MS, "w": 7 * _DAY_MS}
+_YEAR_DAYS = 365.25
 _RETRY = {
     "max_attempts": 3,
     "initial_delay_ms": 1000,
@@ -45,7 +51,6 @@ _RETRY = {
     "max_delay_ms": 300_000,
     "on_exhausted": "fail",
 }
-_TIMEOUT_MS = 600_000
 _FRESH_S = 1.0
 _ROOM_BYTES = TEXT_BYTES_MAX - 256
 
@@ -67,7 +72,7 @@ def checked(request: Message) -> Message:
         if "endpoint_url" not in definition:
             raise invalid("push mode needs an endpoint_url: give one, or use pull mode")
         check_url(definition["endpoint_url"])
-    _check_choice(definition, "recording_retention", list(_KEEP_MS))
+    _keep_ms(definition)
     _check_choice(definition, "pause_behavior", ["hold", "release"])
     within("timeout_ms", timeout_ms_of(definition), 1, TTL_MS_MAX)
     for secret in definition.get("secrets", ()):
@@ -97,6 +102,22 @@ def _check_choice(fields: Message, name: str, choices: list[str]) -> None:
         raise invalid(f"{name} of {fields[name]!r:.80}: give one of {', '.join(choices)}")
 
 
+def _keep_ms(definition: Message) -> int:
+    """0 stands for ever."""
+    text = definition.get("recording_retention", "7d")
+    if text == "forever":
+        return 0
+    if found := _RETENTION.fullmatch(text):
+        count, unit = int(found[1]), found[2]
+        ms = ceil(count * _YEAR_DAYS) * _DAY_MS if unit == "y" else count * _UNIT_MS[unit]
+        if ms <= TTL_MS_MAX:
+            return ms
+    raise invalid(
+        f"recording_retention of {text!r:.80}: give hours, days, weeks or years, such as 12h, 30d,"
+        f" 2w or 7y, up to {TTL_MS_MAX // _DAY_MS}d, or forever"
+    )
+
+
 def _checked_retry(retry: Message) -> Message:
     within("max_attempts", retry["max_attempts"], 1, ATTEMPTS_MAX)
     within("initial_delay_ms", retry["initial_delay_ms"], 1, TTL_MS_MAX)
@@ -111,9 +132,9 @@ def _make_plain(cron_triggers: list[Message]) -> None:
     """A trigger has no field for a zone, so that stays in front of its rule."""
     zones: set[str] = set()
     for each in cron_triggers:
-        schedule = cron_schedule(each["cron"])
+        schedule = cron_schedule(each["cron"], with_seconds=True)
         zone = schedule.timezone
-        each["cron"] = schedule.cron if zone == "UTC" else f"TZ={zone} {schedule.cron}"
+        each["cron"] = schedule.rules if zone == "UTC" else f"TZ={zone} {schedule.rules}"
         zones.add(zone)
     if len(zones) > 1:
         raise invalid("the cron triggers of a function have one timezone: give each the same TZ=")
@@ -148,7 +169,7 @@ def is_active(definition: Message) -> bool:
 
 
 def timeout_ms_of(definition: Message) -> int:
-    return int(definition.get("timeout_ms", _TIMEOUT_MS))
+    return int(definition.get("timeout_ms", TIMEOUT_MS))
 
 
 def settings_of(definition: Message) -> Settings:
@@ -158,7 +179,7 @@ def settings_of(definition: Message) -> Settings:
         attempts=definition["retry"]["max_attempts"] + LOSSES_MAX,
         lease_ms=TAKE_LEASE_MS,
         task_ms=timeout_ms_of(definition),
-        keep_ms=_KEEP_MS[definition.get("recording_retention", "7d")],
+        keep_ms=_keep_ms(definition),
     )
 
 
@@ -227,7 +248,8 @@ def schedule_of(definition: Message) -> Schedule | None:
         return None
     head = {"name": given[0].get("event", "ironflow/cron"), "source": "cron"}
     rules, zone = plain_rules(";".join([each["cron"] for each in given]))
-    return Schedule(rules, timezone=zone, input=input_of(head, {}))
+    rules, seconds = split_seconds(rules)
+    return Schedule(rules, timezone=zone, input=input_of(head, {}), seconds=seconds)
 
 
 def endpoint_of(definition: Message) -> Endpoint | None:

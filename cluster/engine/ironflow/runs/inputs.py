@@ -5,6 +5,9 @@ The input of such a run is the event's data with a head
 then its event is made up from the run.
 """
 
+import json
+import re
+from contextlib import suppress
 from typing import Any
 
 from cluster.engine.ironflow.calls import Message, invalid
@@ -16,6 +19,8 @@ from flo.wire.messages.run_ids import format_id
 INVOKED = {"name": "ironflow/function.invoked", "source": "invoke"}
 _OF_HEAD = ("id", "name", "source", "version", "metadata", "data")
 _TIME_MS_MAX = 1 << 47
+_ESCAPE = re.compile(r'\\.|"', re.DOTALL)
+_REQUOTED = {"\\'": "'", '"': '\\"'}
 
 
 def input_of(head: Message, data: object, *, with_head: bool = True) -> bytes:
@@ -67,6 +72,24 @@ def _event(head: Message, data: object, event_id: str, at_ms: int) -> Message:
         if type(entity.get(name)) is kind:
             rare[f"entity_{name}"] = entity[name]
     return event | {name: value for name, value in rare.items() if value}
+
+
+def comparison_in(match: str) -> tuple[str, object]:
+    """The path and the value of `data.id == "a7"`. A path alone has the value None."""
+    path, equals, literal = (each.strip() for each in match.partition("=="))
+    if not equals:
+        return match, None
+    if len(literal) > 1 and literal[0] == literal[-1] == "'":
+        inner = literal[1:-1]
+        if "'" not in _ESCAPE.sub("", inner):
+            literal = '"' + _ESCAPE.sub(lambda it: _REQUOTED.get(it[0], it[0]), inner) + '"'
+    with suppress(ValueError, RecursionError):
+        if isinstance(value := json.loads(literal, parse_constant=int), str | int | float):
+            return path, value
+    raise invalid(
+        f"match of {match!r:.80}: give a path, or compare one path with a text, a number or a"
+        ' boolean, as in data.id == "a7"'
+    )
 
 
 def path_into(what: str, text: str) -> bytes:

@@ -5,7 +5,7 @@ from typing import NamedTuple
 from cluster.engine.ironflow.calls import ApiError, Message, invalid
 from cluster.engine.ironflow.runs import definitions, steps
 from cluster.engine.ironflow.runs.functions import find
-from cluster.engine.ironflow.runs.inputs import INVOKED, input_of, path_into
+from cluster.engine.ironflow.runs.inputs import INVOKED, comparison_in, input_of, path_into
 from cluster.engine.ironflow.runs.job_tokens import Memo, Ticket
 from cluster.engine.ironflow.values import dump, field, stored, time_ms
 from flo._util.durations import amount_of
@@ -115,8 +115,13 @@ async def _wait(gateway: Gateway, ticket: Ticket, step_id: bytes, wanted: Messag
         raise invalid(f'timeout of {timeout!r:.80}: give a duration such as "30s" or "7d"')
     given, path, value = wanted.get("match_value"), b"", b""
     if match:
+        match, literal = comparison_in(match)
         path = path_into("match", match)
-        if given in (None, ""):
+        if literal is not None:
+            if given not in (None, ""):
+                raise invalid("match has a value already: leave out match_value")
+            found = match_value(literal)
+        elif given in (None, ""):
             found = value_at(stored((await _read(gateway, ticket, whole=True)).input), path)
         else:
             found = match_value(given)
