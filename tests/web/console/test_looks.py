@@ -185,6 +185,12 @@ async def test_the_pictures_of_the_documentation(
         await take("workflow")
         await page.set_viewport_size(desk["viewport"])
 
+        await page.emulate_media(color_scheme="dark")
+        await console.open("runs", failed_run)
+        await console.shows("charge_card")
+        await take("run")
+        await page.emulate_media(color_scheme="light")
+
         async with (
             nodes.client("shop") as shop,
             Shop().served(shop),
@@ -207,11 +213,6 @@ async def test_the_pictures_of_the_documentation(
                 await asyncio.to_thread(nodes.start_node, 2)
                 await asyncio.to_thread(nodes.wait_ready, 120)
         await expect(console.main).not_to_contain_text("node_unreachable")
-
-        await page.emulate_media(color_scheme="dark")
-        await console.open("runs", failed_run)
-        await console.shows("charge_card")
-        await take("run")
 
     manual = "".join(page.read_text() for page in (ROOT / "docs").rglob("*.md"))
     used = set(re.findall(r"images/(console-\w+\.png)", manual))
