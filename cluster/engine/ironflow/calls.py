@@ -111,6 +111,8 @@ class Rpc(NamedTuple):
 class ServerStream(NamedTuple):
     method: str
     handle: Callable[[Call, Message], AsyncIterator[Message | Batch]]
+    refusal: Callable[[Call], ApiError | None] | None = None
+    """For an error that the client must see in the HTTP status, which a begun stream has sent."""
 
 
 class Duplex(NamedTuple):

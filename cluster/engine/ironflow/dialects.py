@@ -30,6 +30,10 @@ class Dialect:
     streams_with_projections: bool = True
     """Otherwise a streaming worker ignores its projections."""
 
+    # Projections
+    reloads_projections: bool = True
+    """Otherwise a runner takes no lease, and on a stream keeps a state that no answer corrects."""
+
     # Replies
     reads_twins: bool = True
     """Otherwise it looks for a payload that is no object in `x`, and not in `xValue`."""
@@ -47,6 +51,7 @@ NODE = Dialect(
     streams_steps=False,
     streams_plain_values=False,
     streams_with_projections=False,
+    reloads_projections=False,
 )
 NODE_0_23 = replace(
     NODE, name="@ironflow/node up to 0.23", takes_job_lists=False, sends_tokens=False

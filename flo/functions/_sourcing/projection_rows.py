@@ -5,6 +5,7 @@ The home `@projections` of a namespace has these system keys:
     is/<name>/definition    the `Definition`
     is/<name>/progress      the `Progress`; every other change rewrites it, so it is the fence
     is/<name>/lease         the token of the runner, for as long as that renews it
+    is/<name>/batch         the events that a runner without a lease was given last; it expires
     in/<life>/<key>         a `State`. A *life* is a random name, new for each rebuild
     old/<life>              says that the states of a life are still to be removed
 """
@@ -27,7 +28,7 @@ GLOBAL = "__global__"
 STATE_BYTES_MAX = 512 << 10
 ALL = system_key(PROJECTIONS, b"is/")
 OLD = system_key(PROJECTIONS, b"old/")
-DEFINITION, PROGRESS, LEASE = b"definition", b"progress", b"lease"
+DEFINITION, PROGRESS, LEASE, BATCH = b"definition", b"progress", b"lease", b"batch"
 
 _write = json.JSONEncoder(separators=(",", ":")).encode
 
@@ -96,6 +97,7 @@ class Stored(NamedTuple):
     version: int
     """That of the row of its progress."""
     lease: SystemRow | None = None
+    batch: SystemRow | None = None
 
     def key(self, part: bytes) -> bytes:
         return rows_of(self.definition.name) + part
@@ -145,7 +147,8 @@ def stored_of(rows: Mapping[bytes, SystemRow]) -> Stored | None:
         progress["rebuild"] = Rebuild(**rebuild | ids)
     progress["position"] = StreamId(*progress["position"])
     definition = definition._replace(events=tuple(definition.events))
-    return Stored(definition, Progress(**progress), rows[PROGRESS].version, rows.get(LEASE))
+    version = rows[PROGRESS].version
+    return Stored(definition, Progress(**progress), version, rows.get(LEASE), rows.get(BATCH))
 
 
 def status_of(progress: Progress) -> Literal["active", "rebuilding", "paused", "error"]:

@@ -140,6 +140,9 @@ class Exchange:
     async def stream(self, route: ServerStream, call: Call, data: bytes) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.STREAMING)
 
+        if route.refusal is not None and (error := route.refusal(call)):
+            raise error
+
         def begin() -> AsyncIterator[Message | Batch]:
             return route.handle(call, codec.decode(connect.unframed(data, self.headers, self.body)))
 

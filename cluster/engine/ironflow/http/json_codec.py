@@ -44,6 +44,8 @@ class Skew(NamedTuple):
     plain_payloads: bool = False
     """What is no object is in the payload's own field as well as in its twin."""
     both_cases: bool = False
+    plain_integers: bool = False
+    """Also those of 64 bits are numbers."""
 
 
 _STANDARD = Skew()
@@ -54,6 +56,8 @@ _SKEWS = {
     "WebhookService": Skew(snake_case=True),
 }
 _READ_IN_BOTH_CASES = ("AuditService", "WebhookService")
+_READ_UNPARSED = "ProjectionService/PollProjectionEvents"
+"""The runner gives a polled event to its handler as it is, and a sequence is below 2^53."""
 
 
 @cache
@@ -62,6 +66,7 @@ def skew_of(method: str, dialect: Dialect) -> Skew:
     return (_SKEWS.get(method) or _SKEWS.get(service, _STANDARD))._replace(
         plain_payloads=not dialect.reads_twins,
         both_cases=dialect.gets_added_fields and service in _READ_IN_BOTH_CASES,
+        plain_integers=not dialect.reads_twins and method == _READ_UNPARSED,
     )
 
 
@@ -211,7 +216,8 @@ def _text(kind: str, value: Any, skew: Skew) -> object:  # noqa: ANN401
     if kind == "str":
         return value
     if kind in INTEGERS:
-        return clamped(kind, value) if kind == "i32" else str(clamped(kind, value))
+        number = clamped(kind, value)
+        return number if kind == "i32" or skew.plain_integers else str(number)
     if kind in MESSAGES:
         return _written(kind, value, skew)
     if kind in ENUMS and not skew.short_enums:

@@ -1,16 +1,16 @@
 """Projections that workers run: the calls."""
 
 from cluster.engine.ironflow.calls import Rest, Route, Rpc, ServerStream
-from cluster.engine.ironflow.projections import rest, running, views, waits
+from cluster.engine.ironflow.projections import batches, rest, running, views, waits
 
 _METHODS = {
     "RegisterProjection": running.register,
     "AcquireProjectionLease": running.acquire,
     "RenewProjectionLease": running.renew,
     "ReleaseProjectionLease": running.release,
-    "PollProjectionEvents": running.poll,
-    "SaveProjectionState": running.save,
-    "AckProjectionEvents": running.ack,
+    "PollProjectionEvents": batches.poll,
+    "SaveProjectionState": batches.save,
+    "AckProjectionEvents": batches.ack,
     "UnregisterProjection": views.delete,
     "GetProjection": views.get,
     "ListProjections": views.listing,
@@ -29,7 +29,7 @@ _ONE = _ALL + "/{name}"
 
 ROUTES: tuple[Route, ...] = (
     *[Rpc(f"ProjectionService/{name}", handle) for name, handle in _METHODS.items()],
-    ServerStream("ProjectionService/StreamProjectionEvents", running.stream),
+    ServerStream("ProjectionService/StreamProjectionEvents", running.stream, batches.refuse_stream),
     ServerStream("ProjectionService/WaitProjectionCatchupStream", waits.catchup_stream),
     Rest("GET", _ALL, rest.listing),
     Rest("GET", _ONE, rest.get),

@@ -73,24 +73,23 @@ async def acquire(call: Call, request: Message) -> Message:
 
 
 async def renew(call: Call, request: Message) -> Message:
-    name, token = request.get("name", ""), _token_of(request)
+    name, token = request.get("name", ""), token_of(request)
     if not token or not await leases.renew(core_of(call), name, token):
         raise _lost(name)
     return {"ttl": leases.LEASE_MS}
 
 
 async def release(call: Call, request: Message) -> Message:
-    if token := _token_of(request):
+    if token := token_of(request):
         await leases.release(core_of(call), request.get("name", ""), token)
     return {}
 
 
 async def poll(call: Call, request: Message) -> Message:
     core, loop = core_of(call), asyncio.get_running_loop()
-    limit = within("batch_size", request.get("batch_size") or _BATCH, 1, 100 * READ_LIMIT_MAX)
-    _check_whole(request)
+    limit = limit_of(request)
     while True:
-        stored = await _held(core, request)
+        stored = await held(core, request)
         progress, feed, items = stored.progress, Feed(stored.definition), list[Item]()
         position, until = progress.position, loop.time() + _POLL_S
         while not (items or progress.is_paused or loop.time() >= until):
@@ -104,9 +103,9 @@ async def poll(call: Call, request: Message) -> Message:
             progress = progress._replace(position=position)
         with suppress(ConflictError):  # So state and events are those of one moment.
             if progress != stored.progress:
-                await _commit(call, core, stored, progress)
+                await commit(call, core, stored, progress)
             return {
-                "events": list(map(_event, items)),
+                "events": list(map(event_message, items)),
                 "current_state": state and decoded(state.data),
                 "last_event_seq": sequence_of(progress.position),
             }
@@ -124,23 +123,29 @@ async def stream(call: Call, request: Message) -> AsyncIterator[Message | Batch]
             await asyncio.sleep(LOOK_S)
         elif records := await core.log.wait(position, int(1000 * LOOK_S)):
             if items := feed.items(records):
-                yield Batch(list(map(_event, items)))
+                yield Batch(list(map(event_message, items)))
                 sent, spoke_s = items[-1].position, loop.time()
             position = records[-1].id
         if loop.time() - looked_s < LOOK_S:
             continue
-        stored, looked_s = await core.gateway.persist(lambda: _held(core, request)), loop.time()
+        stored, looked_s = await core.gateway.persist(lambda: held(core, request)), loop.time()
         if _fence(stored) != _fence(opened):
             raise _lost(stored.definition.name)
         if sent <= stored.progress.position < position:  # No event of its own is in between.
             with suppress(ConflictError):
-                await _commit(call, core, stored, stored.progress._replace(position=position))
+                await commit(call, core, stored, stored.progress._replace(position=position))
         if request.get("accept_heartbeats") and loop.time() - spoke_s >= HEARTBEAT_S:
             spoke_s = loop.time()
             yield {"kind": "heartbeat"}
 
 
 async def save(call: Call, request: Message) -> Message:
+    core, key = core_of(call), key_of(request.get("partition_key", ""))
+    position = await position_of(core, request)
+    return await _advance(call, core, request, position, (key, state_in(call, request, position)))
+
+
+def state_in(call: Call, request: Message, position: StreamId) -> State:
     data, event_id = dump(request.get("state", {})), request.get("last_event_id", "")
     if len(data) > STATE_BYTES_MAX:
         raise invalid(
@@ -148,15 +153,12 @@ async def save(call: Call, request: Message) -> Message:
             " partition key"
         )
     within("the length of last_event_id", len(event_id), 0, _EVENT_ID_MAX)
-    core, key = core_of(call), key_of(request.get("partition_key", ""))
-    position, now_ms = await _position_of(core, request), call.gateway.now_ms()
-    state = State(data, position, event_id, request.get("last_event_time", 0), now_ms)
-    return await _advance(call, core, request, position, (key, state))
+    return State(data, position, event_id, request.get("last_event_time", 0), call.gateway.now_ms())
 
 
 async def ack(call: Call, request: Message) -> Message:
     core = core_of(call)
-    return await _advance(call, core, request, await _position_of(core, request), None)
+    return await _advance(call, core, request, await position_of(core, request), None)
 
 
 async def _advance(
@@ -166,12 +168,10 @@ async def _advance(
     position: StreamId,
     saved: tuple[str, State] | None,
 ) -> Message:
-    stored = first = await _held(core, request)
+    stored = first = await held(core, request)
     while True:
-        (name, _, mode, *_), progress = stored.definition, stored.progress
-        if (mode == MANAGED) != (saved is not None):
-            wanted = "SaveProjectionState" if mode == MANAGED else "AckProjectionEvents"
-            raise ApiError("failed_precondition", f"{name!r} is {mode}: call {wanted}")
+        check_mode(stored, saved is not None)
+        name, progress = stored.definition.name, stored.progress
         # Without a lease only this tells a runner of the former states from one of the new.
         is_early = progress.is_rebuilding and not (progress.feeds or progress.holder)
         if progress.is_paused or is_early or _fence(stored) != _fence(first):
@@ -179,15 +179,16 @@ async def _advance(
         if saved and position <= progress.position and not await _is_newer(core, stored, *saved):
             return {"ok": True}
         writes = [state_change(stored, *saved)] if saved else []
-        progress = progress._replace(position=max(position, progress.position), has_saved=True)
+        reached = max(position, progress.position)
+        progress = progress._replace(position=reached, has_saved=True, error="")
         with suppress(ConflictError):
-            await _commit(call, core, stored, progress, *writes)
+            await commit(call, core, stored, progress, *writes)
             return {"ok": True}
-        stored = await _held(core, request)
+        stored = await held(core, request)
 
 
 async def _is_newer(core: Projections, stored: Stored, key: str, state: State) -> bool:
-    """JavaScript's runner saves the partitions of a batch in any order."""
+    """A runner without a lease may save the partitions of a batch in any order."""
     known = await core.state(stored, key)
     if known is None or known.position < state.position:
         return True
@@ -197,7 +198,7 @@ async def _is_newer(core: Projections, stored: Stored, key: str, state: State) -
     return False
 
 
-async def _commit(
+async def commit(
     call: Call, core: Projections, stored: Stored, progress: Progress, *writes: SystemChange
 ) -> None:
     now = await core.commit(stored, progress, writes)
@@ -207,7 +208,7 @@ async def _commit(
 
 async def _open(core: Projections, request: Message) -> Stored:
     while True:
-        stored = await _held(core, request)
+        stored = await held(core, request)
         progress = stored.progress
         is_spent = bool(
             progress.holder and progress.has_saved and stored.definition.mode == MANAGED
@@ -220,9 +221,9 @@ async def _open(core: Projections, request: Message) -> Stored:
             return stored
 
 
-async def _held(core: Projections, request: Message) -> Stored:
+async def held(core: Projections, request: Message) -> Stored:
     """The projection, if the caller may run it. One without a lease may while nobody has it."""
-    name, token = request.get("name", ""), _token_of(request)
+    name, token = request.get("name", ""), token_of(request)
     while True:
         stored = await (core.find(name) if token else core.get(name))
         if stored is not None and _runnable(stored).progress.holder == token:
@@ -233,7 +234,7 @@ async def _held(core: Projections, request: Message) -> Stored:
             await core.commit(stored, stored.progress.fenced())
 
 
-async def _position_of(core: Projections, request: Message) -> StreamId:
+async def position_of(core: Projections, request: Message) -> StreamId:
     sequence = within("last_event_seq", request.get("last_event_seq", 0), 0, 2**62)
     position = id_of(sequence)
     # Events up to a position in the future would be passed over.
@@ -252,7 +253,7 @@ def _fence(stored: Stored) -> tuple[str, int, int]:
     return progress.life, progress.epoch, progress.feeds if progress.holder else 0
 
 
-def _event(item: Item) -> Message:
+def event_message(item: Item) -> Message:
     event, metadata = item.event, dict(item.event.metadata)
     metadata["__partition"] = item.key  # Whatever the emitter has put there.
     return {
@@ -274,6 +275,19 @@ def _runnable(stored: Stored) -> Stored:
     return stored
 
 
+def check_mode(stored: Stored, is_save: bool) -> None:
+    name, _, mode, *_ = stored.definition
+    if (mode == MANAGED) != is_save:
+        wanted = "SaveProjectionState" if mode == MANAGED else "AckProjectionEvents"
+        raise ApiError("failed_precondition", f"{name!r} is {mode}: call {wanted}")
+
+
+def limit_of(request: Message) -> int:
+    """That of a poll's events."""
+    _check_whole(request)
+    return within("batch_size", request.get("batch_size") or _BATCH, 1, 100 * READ_LIMIT_MAX)
+
+
 def _check_whole(request: Message) -> None:
     if request.get("partition") not in (None, "", GLOBAL):
         raise invalid(
@@ -282,7 +296,7 @@ def _check_whole(request: Message) -> None:
         )
 
 
-def _token_of(request: Message) -> str:
+def token_of(request: Message) -> str:
     token: str = request.get("lease", {}).get("token", "")
     return token
 
