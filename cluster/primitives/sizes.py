@@ -21,9 +21,9 @@ def bytes_of(args: Iterable[object]) -> int:
             size += len(arg)
         elif type(arg) is tuple or type(arg) is list:
             items: tuple[object, ...] = tuple(arg)
-            if items and all(type(item) is int for item in items):
+            if items and type(items[0]) is int and all(type(item) is int for item in items):
                 size += _NUMBER_BYTES * len(items)
-            else:
+            elif items:
                 size += bytes_of(items)
             size += _NESTED_OVERHEAD_BYTES
     return size

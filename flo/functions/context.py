@@ -139,7 +139,7 @@ class Context:
         codec = annotated(work.func, "return")
         saga.foresee(self._replay)
         place = self._place(StepKind.STEP, name, self._mark_of(code, work))
-        if function := _function_in(code):
+        if work.func is not code and (function := _function_in(code)):
             steps.admit(self._replay, place, refusals.verify_options, function, self._rules)
         return steps.step(self._replay, place, work, codec, self._rules)
 

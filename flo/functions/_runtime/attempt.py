@@ -77,7 +77,7 @@ class Attempt:
                 ending = await self._limit_block(ending)
             await (self._continue if ending.next is Next.CONTINUE else self._report)(ending)
             if self._replay is not None and (self._replay.has_received or self.task.step_count):
-                await self._warn_of_unread(ending)
+                await self._warn_of_unread(ending, has_received=self._replay.has_received)
         except FloError as error:
             await self._give_up(error)
         finally:
@@ -124,12 +124,15 @@ class Attempt:
             _logger.warning("%s waits: %s", self, _CANNOT_CONTINUE)
             await self._report(Ending(Next.RELEASE, amount=_UPGRADE_LOOK_MS))
 
-    async def _warn_of_unread(self, ending: Ending) -> None:
-        """It costs a read, which a run is spared that ends in its first task without a receive."""
-        if ending.next is Next.COMPLETE or self._is_final(ending):
+    async def _warn_of_unread(self, ending: Ending, *, has_received: bool) -> None:
+        checks, name = self._host.unread_checks, self.task.function
+        if has_received:
+            checks.expect(name)
+        if (ending.next is Next.COMPLETE or self._is_final(ending)) and checks.admits(name):
             with suppress(FloError):
                 summary = (await self._journal.read()).summary
                 if summary is not None and summary.messages and summary.state >= RunState.COMPLETED:
+                    checks.expect(name)
                     _logger.warning("%s has ended with unread messages: %d", self, summary.messages)
 
     async def _give_up(self, error: FloError) -> None:

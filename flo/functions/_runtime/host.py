@@ -11,6 +11,7 @@ from typing import TypeGuard
 
 from flo._util.concurrency_limit import Slots
 from flo.functions._runtime.blocked import Blocks
+from flo.functions._runtime.unread_checks import UnreadChecks
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal
 
@@ -31,6 +32,7 @@ class Host:
         self.claimed = 0
         """Tasks that have a seat or wait for one."""
         self.blocks = Blocks()
+        self.unread_checks = UnreadChecks()
         self.freed = asyncio.Event()
         self._threads = ThreadPoolExecutor(
             _THREADS_PER_SEAT * concurrency + _THREADS_SPARE, "flo function"

@@ -19,7 +19,9 @@ from zlib import crc32
 
 from flo.functions._store.step_marks import DIGEST_BYTES, Mark
 from flo.functions._store.values import cut
+from flo.functions.secret_types import NO_SECRETS
 from flo.wire.run_terms import NAME_BYTES_MAX
+from flo.wire.tuples import build
 
 VALUES_MAX = 1000
 """So many values of one argument count. Of the rest only the length of its collections does."""
@@ -52,11 +54,15 @@ def mark_of_call(work: "partial[Any]", secrets: Mapping[str, str], *, is_named: 
         forms += [f"{name}={_form(keywords[name], secrets)}" for name in others]
     if is_named:
         return Mark(b"", _digest(forms))
-    named = code if hasattr(code, "__qualname__") else type(code)
-    if type(code) is FunctionType and code.__name__ == "<lambda>":
+    if type(code) is not FunctionType:
+        named = code if hasattr(code, "__qualname__") else type(code)
+        name = _name(getattr(named, "__module__", None), named.__qualname__)
+    elif code.__name__ == "<lambda>":
         name, texts = _lambda(code.__code__)
-        return Mark(name, _digest([*forms, *texts]))
-    return Mark(_name(getattr(named, "__module__", None), named.__qualname__), _digest(forms))
+        forms += texts
+    else:
+        name = _name(code.__module__, code.__qualname__)
+    return build(Mark, (name, _digest(forms)))
 
 
 def is_same_code(stored: bytes, asked: bytes) -> bool:
@@ -113,12 +119,14 @@ def _positions_of(code: Callable[..., object]) -> Sequence[str]:
 
 
 def _digest(forms: Sequence[str]) -> bytes:
-    return crc32(",".join(forms).encode(errors="surrogatepass")).to_bytes(4)[:DIGEST_BYTES]
+    return crc32(",".join(forms).encode("utf-8", "surrogatepass")).to_bytes(4)[:DIGEST_BYTES]
 
 
 def _form(value: object, secrets: Mapping[str, str]) -> str:
     if type(value) is int:
         return hex(value)
+    if type(value) is str and secrets is NO_SECRETS and len(value) < _TEXT_PER_VALUE:
+        return f"{len(value)}'{value}"
     try:
         return _Walk(VALUES_MAX, secrets).form(value, 0)
     except Exception:  # Also what the properties and comparisons of the program's classes raise.

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from heapq import heappop, heappush
+from types import FrameType
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
@@ -105,6 +106,8 @@ class Replay:
         self.undos: dict[bytes, Undo] = {}
         self.has_searched = False
         """The code of all branches was searched for `ctx.compensate`."""
+        self.searched_frame: FrameType | None = None
+        """The latest one that was searched for it, with its callers."""
         self.failure: Ending | None = None
         """A saga has failed for good, so its branches begin nothing new."""
         self.is_sealed = False
@@ -359,7 +362,7 @@ class Replay:
                     await self._act(activity)
             return self._ending
         finally:
-            self.cancelled = self.tree.close()
+            self.cancelled, self.searched_frame = self.tree.close(), None
             if self._timer is not None:
                 self._timer.cancel()
             if self._alarm is not None:

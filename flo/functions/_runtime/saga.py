@@ -80,7 +80,9 @@ def foresee(replay: Replay) -> None:
     if not replay.policy.compensate_on_cancel or journal.expects_undo or journal.undos:
         return
     frame: FrameType | None = sys._getframe(2)
-    is_in_task = False
+    if frame is replay.searched_frame and replay.tree.size == 1:
+        return
+    replay.searched_frame, is_in_task = frame, False
     while frame is not None:
         code = frame.f_code
         if code.co_flags & CO_COROUTINE:

@@ -24,6 +24,7 @@ from flo.wire.messages.engine_terms import Listen, encode_listen
 from flo.wire.messages.run import NewStep, RunStart, Step
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import NAME_BYTES_MAX, StepKind, StepStatus
+from flo.wire.tuples import build
 
 NO_DEFAULT: Any = object()
 
@@ -60,7 +61,7 @@ class Place(NamedTuple):
 
 def place_of(replay: Replay, kind: StepKind, name: str, mark: Mark | None = None) -> Place:
     prefixed, encoded, number = _spelled(kind, name)
-    place = Place(replay.named_branch().next_id(prefixed), encoded, number)
+    place = build(Place, (replay.named_branch().next_id(prefixed), encoded, number))
     if mark is not None:
         replay.ask(place.id, mark)
     return place
@@ -168,7 +169,7 @@ async def _try(
             output = refusals.encoded(replay, codec, result, f"the result of step {name}")
         except ValidationError as error:
             replay.refuse(error)
-        return replay.finish(NewStep(*place, _DONE, output, took_ms))
+        return replay.finish(build(NewStep, (*place, _DONE, output, took_ms, b"", False)))
     run = replay.task.run
     _logger.warning("run %s: try %d of %r failed", format_id(run), tries, name, exc_info=failure)
     if tries >= rules.attempts or is_permanent(failure):

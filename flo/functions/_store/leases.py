@@ -15,6 +15,7 @@ from flo.functions._store.gateway import Gateway
 from flo.wire.messages.run import Lease, RunTouch, Task
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.run_terms import ITEMS_MAX
+from flo.wire.tuples import build
 
 _TOUCHES_PER_LEASE = 6
 _TOUCH_EVERY_S_MAX = 2.0
@@ -22,7 +23,7 @@ _TOUCH_EVERY_S_MAX = 2.0
 
 
 def lease_of(task: Task) -> Lease:
-    return Lease(task.run, task.task)
+    return build(Lease, (task.run, task.task))
 
 
 async def touch(

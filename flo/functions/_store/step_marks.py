@@ -20,6 +20,7 @@ from typing import NamedTuple
 from flo.wire.messages.run import Note
 from flo.wire.messages.run_memos import MARKS_BYTES_MAX
 from flo.wire.run_terms import STEPS_MAX
+from flo.wire.tuples import build
 
 DIGEST_BYTES = 3
 _SIZE = 1 + DIGEST_BYTES
@@ -78,7 +79,7 @@ class Marks:
         row = self._rows[number * _SIZE : (number + 1) * _SIZE]
         if len(row) < _SIZE or not 0 < row[0] < len(self._names) + 2:
             return None
-        return Mark(self._names[row[0] - 2] if row[0] > 1 else b"", bytes(row[1:]))
+        return build(Mark, (self._names[row[0] - 2] if row[0] > 1 else b"", bytes(row[1:])))
 
     def put(self, number: int, mark: Mark | None) -> None:
         rows, at = self._rows, number * _SIZE
