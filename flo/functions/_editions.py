@@ -19,8 +19,6 @@ class Policy(NamedTuple):
     """Values that would not come back equal, and calls that a replay would break, are refused."""
     delays_after_crashes: bool = False
     """From its third failure on, a run waits for its backoff after a lost lease too."""
-    raising_ms_max: int = 7 * 86_400_000
-    """A run fails whose code has raised before its stored steps for so long; 0 for never."""
 
     # Options of `App.function`:
     keep_failed_ms: int = 0
@@ -47,7 +45,6 @@ _EDITIONS = {
             leaves_input=True,
             is_strict=True,
             delays_after_crashes=True,
-            raising_ms_max=0,
         ),
         {
             # The backoffs add up to about an hour.

@@ -13,16 +13,12 @@ from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerEr
 from flo.functions import blocking
 from flo.functions._history.calls import read_notes
 from flo.functions._runtime import refusals, saga
+from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_ms
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
-from flo.functions._runtime.waiting_times import (
-    FAILURES_AT_ONCE,
-    crash_delay_ms,
-    has_been_blocked_for,
-)
 from flo.functions._store.gateway import Gateway, verify_input
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
@@ -57,8 +53,6 @@ class Attempt:
         """What the run had stored beyond the point at which the code has failed."""
         self._missed: Entry | None = None
         """One of those that a wind-down of the saga cannot have begun."""
-        self._has_raised_early = False
-        """The run is blocked by an error that need not come from a deploy."""
         self.task = task
         self.seat = Seat(host)
         self.is_reporting = False
@@ -73,8 +67,6 @@ class Attempt:
             if self.task.failures > FAILURES_AT_ONCE and await self._delay_after_crash():
                 return
             ending = await (self._drive() if self._function._has_context else self._call())
-            if self._has_raised_early:
-                ending = await self._limit_block(ending)
             await (self._continue if ending.next is Next.CONTINUE else self._report)(ending)
             if self._replay is not None and (self._replay.has_received or self.task.step_count):
                 await self._warn_of_unread(ending, has_received=self._replay.has_received)
@@ -101,15 +93,6 @@ class Attempt:
         if ms := await crash_delay_ms(self._host.gateway, self.task, function._settings):
             await self._report(Ending(Next.RELEASE, amount=ms))
         return bool(ms)
-
-    async def _limit_block(self, ending: Ending) -> Ending:
-        """The failure has no rollback, so a retry goes on with all stored steps."""
-        ms = self._function._policy.raising_ms_max
-        if not ms or not await has_been_blocked_for(self._host.gateway, self.task, ms):
-            return ending
-        error = b"blocked for %d days: %b" % (ms // 86_400_000, ending.output)
-        _logger.error("%s failed, %s", self, text_of(error))
-        return Ending(Next.FAIL, error)
 
     async def _continue(self, ending: Ending) -> None:
         """A cluster that is not upgraded yet refuses this. So the steps are stored first, and the
@@ -211,7 +194,6 @@ class Attempt:
         left = self._missed or progress.first_unasked(ahead, replay.tree.lagging)
         if left is None:
             return None
-        self._has_raised_early = True
         return (
             f"the code fails before it asks for the stored step {left.number}"
             f" ({text_of(left.step.id)}): {text_of(ending.output)}"

@@ -458,20 +458,13 @@ async def test_a_run_goes_on_by_itself_after_a_passing_error_outside_steps(node,
     assert (status.state, status.failures) == ("delayed", 0)
 
 
-@pytest.mark.parametrize(("edition", "state"), [(1, "failed"), (2, "delayed")])
-async def test_in_edition_1_a_lasting_error_outside_steps_ends_the_run(
-    node, client, edition, state
-):
-    errors, undone, states = [], [], []
+@pytest.mark.parametrize("edition", [1, 2])
+async def test_a_lasting_error_outside_steps_never_fails_the_run(node, client, edition):
+    errors, undone = [], []
     function, run = await blocked_by_an_error(client, edition, errors, undone)
-    for time in "6d", "25h":
-        await node.clock.jump(time)
-        assert await serve_ready(client, function)
-        states.append((await run.status()).state)
-    assert states == ["delayed", state]
-    if state == "failed":
-        assert "the database is down" in await error_of(run)
-        await run.retry()
+    await node.clock.jump("30d")
+    assert await serve_ready(client, function)
+    assert "the database is down" in (await run.status()).blocked
     errors.clear()
     for name in "on", "end":
         await run.send(name)
