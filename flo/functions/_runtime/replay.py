@@ -6,7 +6,6 @@ import logging
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from heapq import heappop, heappush
-from types import FrameType
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
@@ -28,6 +27,8 @@ from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import STEPS_MAX, Next, StepKind, StepStatus
 
 if TYPE_CHECKING:
+    from types import FrameType
+
     from flo.functions._runtime.saga import Undo
 
 CHECKPOINT_S = 0.05

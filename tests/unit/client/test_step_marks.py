@@ -15,6 +15,7 @@ import pytest
 
 from flo.functions._runtime.marking import TEXT_MAX, VALUES_MAX, is_same_code, mark_of_call
 from flo.functions._store.step_marks import PLAIN, Mark, Marks
+from flo.functions.secret_types import NO_SECRETS
 from flo.wire.messages.run_memos import MARKS_BYTES_MAX, join_memo, split_memo
 from flo.wire.run_terms import STEPS_MAX
 
@@ -184,3 +185,10 @@ def test_the_marks_of_the_longest_run_fit_into_a_memo():
     read.put(0, PLAIN)
     assert read.get(0) == PLAIN
     assert split_memo(b'{"attempt": 1}') == (b"", b'{"attempt": 1}')
+
+
+@pytest.mark.parametrize("text", ["", "a", "é\ud800'", "x" * 255, "x" * 256])
+def test_a_text_has_one_mark_with_and_without_secrets(text):
+    work = partial(refund, text)
+    marks = {mark_of_call(work, each, is_named=False) for each in (NO_SECRETS, {"key": "other"})}
+    assert len(marks) == 1
