@@ -48,6 +48,56 @@ _NO_RULES: Final[tuple[Any, ...]] = (False, b"", 0, 0)
 class Run:
     """Times are unix milliseconds, and 0 where there is none."""
 
+    # Without slots, CPython gives each instance of more than 30 attributes a slow dict.
+    __slots__ = (
+        "at_ms",
+        "attempt",
+        "blocked",
+        "by_engine",
+        "callers",
+        "change",
+        "created_ms",
+        "demand",
+        "due_ms",
+        "ended_ms",
+        "failures",
+        "favourite",
+        "function",
+        "gate",
+        "holder",
+        "id",
+        "key",
+        "lane",
+        "late",
+        "lease_ms",
+        "least",
+        "listens",
+        "memo_bytes",
+        "messages",
+        "namespace",
+        "nbytes",
+        "notes",
+        "number",
+        "only_called",
+        "order",
+        "paused",
+        "position",
+        "priority",
+        "report",
+        "run_end_ms",
+        "state",
+        "steps",
+        "stored",
+        "suspect",
+        "taken_ms",
+        "task",
+        "task_end_ms",
+        "unseen",
+        "version",
+        "waits",
+        "wake_ms",
+    )
+
     def __init__(self, key: bytes, row: tuple[Any, ...] = _BLANK) -> None:
         self.key = key
         """In RUNS, and wherever the partition refers to it: its id, followed by its namespace if a

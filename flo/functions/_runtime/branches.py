@@ -132,6 +132,8 @@ class Tree:
             self._has_stirred = False
             return Activity.RUNNABLE
         least = Activity.FOREIGN if self._foreign else Activity.JOINED
+        if not self.loose:
+            return least
         return max([least, *map(self._activity_of, list(self.loose))])
 
     def _activity_of(self, branch: Branch) -> Activity:

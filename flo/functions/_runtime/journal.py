@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Iterable, Sequence
-from functools import cached_property, partial
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from flo._rpc.retry_loop import insist
@@ -99,6 +99,43 @@ def _is_emit(step: wire.Step | wire.NewStep) -> bool:
 class Journal:
     """Only one report or read may be under way at a time."""
 
+    # Without slots, CPython gives each instance of more than 30 attributes a slow dict.
+    __slots__ = (
+        "_abandoned",
+        "_becomes_strict",
+        "_early",
+        "_emitted",
+        "_had_undos",
+        "_host",
+        "_numbered",
+        "_policy",
+        "_priority",
+        "_reports",
+        "_stored_count",
+        "_task",
+        "_turn",
+        "_unsent",
+        "_unsettled",
+        "early_from",
+        "expects_undo",
+        "given_up",
+        "has_advanced",
+        "is_guarded",
+        "is_stopped",
+        "is_strict",
+        "marks",
+        "memo",
+        "mismatches",
+        "new_marks",
+        "notes",
+        "outcome",
+        "progress",
+        "rollback",
+        "stop",
+        "stored",
+        "undos",
+    )
+
     def __init__(self, host: Host, task: wire.Task, policy: Policy = _FIRST_POLICY) -> None:
         self._host = host
         marks, self.memo = split_memo(task.memo)
@@ -149,14 +186,17 @@ class Journal:
         """One has come during this task."""
         self.early_from: int | None = None
         """The number of the step `EARLY_EVENTS`."""
+        self._early: EarlyEvents | None = None
         self._policy = policy
         self._priority: int | None = None
         self.progress: Progress | None = None
         """None if the run had no steps."""
 
-    @cached_property
+    @property
     def early(self) -> EarlyEvents:
-        return EarlyEvents(self._host.gateway, self._task)
+        if self._early is None:
+            self._early = EarlyEvents(self._host.gateway, self._task)
+        return self._early
 
     @property
     def count(self) -> int:

@@ -88,6 +88,44 @@ def _turn_of(entries: Sequence[Entry], need: int) -> int:
 class Replay:
     """`drive` runs in the worker's task; branches call the other methods."""
 
+    # Without slots, CPython gives each instance of more than 30 attributes a slow dict.
+    __slots__ = (
+        "_alarm",
+        "_beginning",
+        "_doubts",
+        "_ending",
+        "_held_up_s",
+        "_is_paused",
+        "_loop",
+        "_must_ask",
+        "_must_sync",
+        "_news",
+        "_ready",
+        "_seat",
+        "_timer",
+        "_waiting",
+        "_watch",
+        "cancelled",
+        "encode_input",
+        "failure",
+        "has_received",
+        "has_searched",
+        "host",
+        "is_sealed",
+        "journal",
+        "matcher",
+        "policy",
+        "refusal",
+        "running",
+        "searched_frame",
+        "secrets",
+        "task",
+        "tree",
+        "undos",
+        "verify_input",
+        "withheld",
+    )
+
     def __init__(
         self, host: Host, task: Task, journal: Journal, seat: Seat, policy: Policy
     ) -> None:
