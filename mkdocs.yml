@@ -58,6 +58,7 @@ nav:
       - operate/performance.md
       - operate/how-flo-is-tested.md
   - Compatibility:
+      - compatibility/README.md
       - compatibility/redis.md
       - compatibility/ironflow.md
       - compatibility/flo-sdks.md
