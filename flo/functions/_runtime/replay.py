@@ -90,6 +90,7 @@ class Replay:
 
     # Without slots, CPython gives each instance of more than 30 attributes a slow dict.
     __slots__ = (
+        "__weakref__",
         "_alarm",
         "_beginning",
         "_doubts",
