@@ -10,7 +10,8 @@ from flo.wire.errors import ProtocolError, refused
 from flo.wire.fields import b16, b32, flag, u32
 from flo.wire.kv import v1 as kv
 from flo.wire.queue import sdk as queue
-from flo.wire.runs import action
+from flo.wire.run_terms import ITEMS_MAX
+from flo.wire.runs import action, workflow
 from flo.wire.status import Reason
 from flo.wire.stream import sdk as stream
 
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from flo.wire.messages.action import ActionInvoke
     from flo.wire.messages.core import KvExpire, KvPut, KvScan, Page, Value
     from flo.wire.messages.stream import StreamAppend
+    from flo.wire.messages.workflow import WorkflowListDefinitions
 
 SHORT_WAIT_MS: Final = 4_000
 """Below the 5 s after which flo-js 0.1.0-dev.4 gives up a request, even a blocking one."""
@@ -91,6 +93,12 @@ def _decode_append_batch(payload: Payload, value_bytes_max: int) -> StreamAppend
     return batch
 
 
+def _decode_all_definitions(payload: Payload, value_bytes_max: int) -> WorkflowListDefinitions:
+    """A client that sends no limit sends no cursor either, so it gets the longest page."""
+    longest = payload._replace(value=payload.value or u32(ITEMS_MAX))
+    return workflow.LIST_DEFINITIONS.decode_request(longest, value_bytes_max)
+
+
 def _decode_without(
     codec: Codec[Any, Any], tags: tuple[int, ...], payload: Payload, value_bytes_max: int
 ) -> object:
@@ -133,3 +141,6 @@ INVOKE_LABELLED: Codec[Any, Any] = action.INVOKE_PLAIN._replace(
 )
 APPEND_EITHER: Codec[Any, Any] = stream.APPEND_V1._replace(decode_request=_decode_append_either)
 APPEND_BATCH: Codec[Any, Any] = stream.APPEND_V1._replace(decode_request=_decode_append_batch)
+ALL_DEFINITIONS: Codec[Any, Any] = workflow.LIST_DEFINITIONS._replace(
+    decode_request=_decode_all_definitions
+)

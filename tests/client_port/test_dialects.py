@@ -17,14 +17,16 @@ from flo.wire.fields import Reader, b16, b32, u32, u64
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
 from flo.wire.messages.core import KvPut
 from flo.wire.messages.kv_watch import KvTtl
-from flo.wire.registry import OP_OF_REQUEST, OPS
+from flo.wire.messages.workflow import STATUSES
+from flo.wire.registry import OP_OF_REQUEST
+from flo.wire.subscriptions import WEBSOCKET_OPS
 from tests.access.kit import PATIENCE_S, Nodes
 from tests.access.tls_kit import answer_to, connected, resp, served
 from tests.client_port.kit import Reply
 
 NS = b"default"
 GO, JS, LATE, PYTHON = "flo-go", "flo-js", "flo-js-late", "flo-python-0.1.1"
-CODES = {op.name: op.code for op in OPS.values()}
+CODES = {op.name: op.code for op in WEBSOCKET_OPS.values()}
 TTL, LIMIT, COUNT, BLOCK = 0x01, 0x05, 0x15, 0x17
 INVOCATION = b"\x0a" + bytes(10)
 """Priority, delay, no caller and no idempotency key."""
@@ -185,6 +187,78 @@ async def test_the_transaction_and_the_group_of_the_sdk_page(tmp_path):
         ids = u32(1) + u64(record.id.timestamp_ms) + u64(record.id.sequence)
         await js.call("stream.group_ack", b"s", b16(b"group") + b16(b"") + ids)
         assert await js.call("stream.group_pending", b"s", b16(b"group")) == u32(0)
+
+
+def workflow(name):
+    return (
+        b"kind: Workflow\nname: %b\nversion: '1'\nstart:\n  wait_for_signal: {type: go}\n"
+        b"  transitions: {success: flo.Completed}\n" % name
+    )
+
+
+def rows(data, texts):
+    """Of a workflow listing: each has some texts, and then a time."""
+    reader = Reader(data)
+    found = [([reader.b16() for _ in range(texts)], reader.i64()) for _ in range(reader.u32())]
+    assert all(at_ms > 0 for _, at_ms in found)
+    return [row for row, _ in found]
+
+
+async def run_with_status(js, run, status):
+    async with asyncio.timeout(PATIENCE_S):
+        while True:
+            reader = Reader(await js.call("workflow.status", run))
+            names = [reader.b16() for _ in range(3)]
+            if reader.u8() == STATUSES.index(status):
+                step, data = reader.b16(), reader.b32()
+                times = [reader.i64(), reader.optional_i64(), reader.optional_i64()]
+                return *names, step, data, [bool(each) for each in times], reader.optional_b16()
+            await asyncio.sleep(0.01)
+
+
+async def test_the_workflow_calls_of_the_sdk_page(tmp_path):
+    async with sdks(tmp_path) as (_, _, sdk):
+        js, start = sdk[JS], ("workflow.start", b"order", bytes(4) + b'{"n":1}')
+        missing = Reply.of(await js.exchange(frame("workflow.get_definition", b"order")))
+        assert missing.status == Status.NOT_FOUND
+        await js.call("workflow.create", b"order", workflow(b"order"))
+        assert await js.call("workflow.get_definition", b"order") == workflow(b"order")
+        assert rows(await js.call("workflow.list_definitions"), 2) == [[b"order", b"1"]]
+
+        run = await js.call(*start)
+        same = (run, b"order", b"1", b"start", b'{"n":1}')
+        assert await run_with_status(js, run, "waiting") == (*same, [True, True, False], b"go")
+        await js.call("workflow.signal", run, b16(b"go") + b'{"approved":true}')
+        assert await run_with_status(js, run, "completed") == (*same, [True] * 3, None)
+        events = rows(await js.call("workflow.history", run, u32(20)), 2)
+        assert (events[0][0], events[-1][0]) == (b"workflow_started", b"workflow_completed")
+
+        await js.call("workflow.disable", b"order")
+        assert Reply.of(await js.exchange(frame(*start))).status != Status.OK
+        await js.call("workflow.enable", b"order")
+        second = await js.call(*start)
+        await js.call("workflow.cancel", second, b"not wanted")
+        await run_with_status(js, second, "cancelled")
+        listed = rows(await js.call("workflow.list_runs", b"order", u32(50) + b16(b"")), 3)
+        assert listed == [[second, b"order", b"cancelled"], [run, b"order", b"completed"]]
+
+
+async def test_a_client_that_cannot_page_gets_more_than_100_definitions(tmp_path):
+    async with sdks(tmp_path) as (nodes, _, sdk):
+        names, client = [b"w%03d" % n for n in range(101)], nodes.client()
+        await asyncio.gather(*[client.workflow.sync_bytes(workflow(name)) for name in names])
+        for dialect, value, count in ((JS, b"", 101), (LATE, b"", 101), (LATE, u32(7), 7)):
+            found = rows(await sdk[dialect].call("workflow.list_definitions", b"", value), 2)
+            assert [name for name, _ in found] == names[:count]
+
+
+async def test_a_subscription_pushes_records_under_its_id(tmp_path):
+    async with sdks(tmp_path) as (_, ports, sdk), browser(ports[JS]) as web:
+        await sdk[JS].call("stream.append", b"chat", b"old")
+        await web.call("stream.subscribe", b"chat", b"", {0x23: b"", 0x53: u64(7)})
+        await sdk[JS].call("stream.append", b"chat", b"new")
+        push = Reply.of(await asyncio.wait_for(web.socket.recv(), PATIENCE_S))
+        assert (push.id, [each.payload for each in push.records]) == (7, [b"new"])
 
 
 def received(dialect, request):
