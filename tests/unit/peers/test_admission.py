@@ -131,7 +131,7 @@ TWO = Identity("", "ab" * 16, 2, NEWEST, "h:1")
             "runs Flo 0.1.0, which works with no other release: stop all nodes, then start them",
         ),
         (TWO._replace(node_id=1), RefusalCode.WRONG_NODE, "two nodes run as node 1"),
-        (TWO._replace(node_id=4), RefusalCode.UNKNOWN_NODE, "node 4 is no founding node"),
+        (TWO._replace(node_id=4), RefusalCode.UNKNOWN_NODE, "node 4 is not a bootstrap node"),
     ],
 )
 def test_whoever_does_not_belong_is_refused_and_not_remembered(
