@@ -13,16 +13,21 @@ def _steps(count):
     yield from range(count)
 
 
+def _group(run, node_id, number):
+    """None while the node is down, or has a new disk without this replica."""
+    node = run.world.nodes[node_id]
+    return node.partitions[number].group if node.alive and number in node.partitions else None
+
+
 def _hand_over(run, number, leader, target):
     """True when `target` leads."""
-    nodes = run.world.nodes
-    if not (
-        nodes[leader].alive and nodes[leader].partitions[number].group.transfer_leadership(target)
-    ):
+    group = _group(run, leader, number)
+    if group is None or not group.transfer_leadership(target):
         return False
     for _ in range(40):
         yield
-        if nodes[target].alive and nodes[target].partitions[number].group.is_ready:
+        group = _group(run, target, number)
+        if group is not None and group.is_ready:
             return True
     return False
 

@@ -57,6 +57,10 @@ def test_fresh_or_named_seed(size, fresh_or_named_seed):
     run(plan_of(fresh_or_named_seed, size, has_backups=True))
 
 
+def test_a_hand_over_to_a_node_whose_disk_is_replaced_meanwhile():
+    run(plan_of(70088791017036, 3, has_backups=True))
+
+
 def test_a_plan_can_be_stored():
     plan = plan_of(1, 5, has_backups=True)
     assert from_text(to_text(plan, "")) == plan
