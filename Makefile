@@ -74,7 +74,7 @@ $(COMPILED)/.installed: pyproject.toml setup.py $(shell command -p find cluster 
 
 compile: $(COMPILED)/.installed ## compile the server, for the targets below that need it
 
-run-compiled: $(COMPILED)/.installed ## the same with compiled nodes, which need about 40 % less CPU time
+run-compiled: $(COMPILED)/.installed ## the same with compiled nodes, which need less than half the CPU time
 	@$(COMPILED)/bin/flo up $(ARGS)
 
 # mypy takes a minute on one core at first, so it runs beside the tests.
