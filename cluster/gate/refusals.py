@@ -45,7 +45,7 @@ def _denied(message: str, status: Status = Status.UNAUTHORIZED) -> Refusal:
 
 
 NO_KEY = _denied("this cluster needs an API key: make one with `flo key create`, and send it")
-WRONG_KEY = _denied("the API key is unknown, revoked or expired: see `flo key list`")
+WRONG_KEY = _denied("the API key is unknown, withdrawn or expired: see `flo key list`")
 ROOT_IN_CLEAR = _denied(
     "the cluster's secret gives access only on a node's machine or over TLS: run the command there"
 )

@@ -61,7 +61,7 @@ def when(cut):
 def test_the_export_of_a_backup_is_that_of_its_cluster(made, tmp_path):
     file = tmp_path / "all.jsonl"
     ran = flo("export", file, "--from", made.backup)
-    assert ran.stdout.startswith(f"exported {len(made.live):,} objects from the restore point of ")
+    assert ran.stdout.startswith(f"exported {len(made.live):,} objects from the cut of ")
     text = file.read_text()
     assert objects_in(text) == made.live
     header = json.loads(text.partition("\n")[0])

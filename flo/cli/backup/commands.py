@@ -34,8 +34,8 @@ _SECOND_MS = 1000
 def backup_group() -> None:
     """Back a running cluster up to a directory, and check backups.
 
-    A backup shows all partitions at one moment, its restore point. flo restore makes a new cluster
-    from it. With API keys, a backup needs the admin permission in all namespaces.
+    A backup shows all partitions at one moment, its restore point or cut. flo restore makes a new
+    cluster from it. With API keys, a backup needs the admin permission in all namespaces.
     docs/operate/backup.md is the manual.
 
     \b
@@ -92,7 +92,7 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
                 " `flo backup check --replay` cannot compare all partitions"
             )
         document = _document(cut)
-        text = f"backed up the restore point of {moment(cut.at_ms)} to {cut.path.parent}"
+        text = f"backed up the cut of {moment(cut.at_ms)} to {cut.path.parent}"
         text += f", {size(_bytes(cut))}"
         text += f"; deleted {deleted} older" * bool(deleted)
         output.print_result(
@@ -217,7 +217,7 @@ class _Teller:
         self._meter.restart()
         kind = "log" if cut.previous else f"snapshots in {cut.path.parent}"
         at = moment(cut.at_ms).partition(" (")[0]
-        text = f"restore point of {at}: {size(_bytes(cut))} of {kind}"
+        text = f"cut of {at}: {size(_bytes(cut))} of {kind}"
         output.print_result(_document(cut), escaped(text), self._format)
         output.flush()
 

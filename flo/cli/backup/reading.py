@@ -55,7 +55,7 @@ def list_sets(settings: Settings, directory: Path) -> None:
         (name, moment(first), moment(last), cuts, size(nbytes))
         for name, first, last, cuts, nbytes in sets
     ]
-    header = ("SET", "FIRST", "LAST", "RESTORE POINTS", "SIZE")
+    header = ("SET", "FIRST CUT", "LAST CUT", "CUTS", "SIZE")
     output.print_table(header, rows, align=("<", "<", "<", ">", ">"), shorten=False)
 
 
@@ -95,7 +95,7 @@ def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) 
             raise BackupError(f"what was checked in {directory} was deleted meanwhile: check again")
     cuts, last_ms = sum(map(len, sets)), time_of(sets[-1][-1])
     document = {"sets": len(sets), "cuts": cuts, "bytes": nbytes, "last_ms": last_ms}
-    text = f"intact: {cuts:,} restore point{'s' * (cuts > 1)}, the last of {moment(last_ms)}"
+    text = f"intact: {cuts:,} cut{'s' * (cuts > 1)}, the last of {moment(last_ms)}"
     text += f"; replayed, and equal to the nodes' states at {len(compared):,} of them" * replay
     document["compared_cuts"] = len(compared)
     output.print_result(document, text, settings.output_format)

@@ -54,11 +54,11 @@ def _row(copy: "Reach") -> tuple[object, ...]:
 
 
 def _summary(report: "Report") -> str:
-    what = f"the state of {moment(report.at_ms)}" if report.manifest else "the nodes' copies"
+    what = f"the cut of {moment(report.at_ms)}" if report.manifest else "the nodes' copies"
     text = f"restored {what}: {_counted(report.partitions, 'partition')}"
     text += f", {_counted(report.replication, 'replica')} of each"
     if report.objects is not None:
-        text += f"; {_counted(report.objects, 'object')} repartitioned"
+        text += f"; {_counted(report.objects, 'object')} placed anew"
     if report.dropped_runs:
         text += f", {_counted(report.dropped_runs, 'run')} left out"
     return text

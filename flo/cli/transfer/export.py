@@ -167,7 +167,7 @@ class _Job:
         # Shows the scope, so that a partial export is not mistaken for a full backup.
         text = f"exported {count:,} objects" + f" of {written}" * (written != Scope())
         if origin.cut_ms is not None:
-            text += f" from the restore point of {moment(origin.cut_ms)}"
+            text += f" from the cut of {moment(origin.cut_ms)}"
         output.print_result(document, text, self._settings.output_format)
         return EXIT_OK
 

@@ -70,7 +70,7 @@ async def test_keys_are_made_used_and_withdrawn(browser: Browser, tmp_path, monk
 
         await page.get_by_role("button", name="Sign out").click()
         await sign_in(console, "flo_wrong")
-        await console.shows("unknown, revoked or expired")
+        await console.shows("unknown, withdrawn or expired")
         await looks_right(console, "sign-in")
         await sign_in(console, report)
         await expect(page).to_have_url(re.compile("namespace=shop"))
