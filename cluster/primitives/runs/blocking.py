@@ -35,8 +35,8 @@ def block(context: Context, run: Run, reason: bytes, least_ms: int) -> None:
     reason = reason[:REASON_BYTES_MAX].decode(errors="ignore").encode() or BLOCKED
     blocked_ms = context.stamp_ms - _note(context, run, reason)
     pause_ms = min(max(blocked_ms, least_ms, 1), BLOCKED_MS_MAX)
-    run.suspect = False
     move(context, run, DELAYED, context.stamp_ms + pause_ms)
+    run.suspect = False  # Only now: it has selected the line that the run has just left.
     _enter(context, run, reason)
 
 

@@ -81,6 +81,18 @@ def test_a_run_that_loses_its_leases_becomes_a_suspect_and_times_out(runs, trust
     assert b"worker 'w' did not renew" in runs.get(run).error
 
 
+def test_a_suspect_can_be_blocked(runs):
+    runs.define(attempts=2)
+    runs.held()
+    runs.advance(30)
+    runs.advance(30)
+    [task] = runs.take(suspects=Suspects.ONLY)
+    runs.report(task, Next.RELEASE, outcome=b"blocked", output=b"why", amount=1000)
+    assert runs.get(task.run).summary.blocked == b"why"
+    runs.advance(2)
+    assert runs.take(suspects=Suspects.NONE)
+
+
 @pytest.mark.parametrize(("limit", "state"), [("task_ms", "READY"), ("run_ms", "TIMED_OUT")])
 def test_a_touch_does_not_extend_the_longest_time(runs, limit, state):
     runs.define(**{limit: 1000})
