@@ -22,6 +22,8 @@ class DialectListener(NamedTuple):
 def listeners_of(given: Iterable[str | DialectListener] | str) -> tuple[DialectListener, ...]:
     """Reads entries such as "flo-js 127.0.0.1:9010"; one text may have several, with commas
     between. Raises ConfigError."""
+    if not isinstance(given, Iterable):
+        return (_entry(given),)
     entries = [each for each in given.split(",") if each.strip()] if type(given) is str else given
     found = tuple(each if isinstance(each, DialectListener) else _entry(each) for each in entries)
     if len(found) > LISTENERS_MAX:

@@ -337,6 +337,7 @@ async def test_a_taken_address_is_named(tmp_path):
     [
         ("flo-js", "give a dialect, an address"),
         ([9010], "give a dialect, an address"),
+        (9010, "give a dialect, an address"),
         ("flo-js a:9010 tls", "perhaps plain"),
         ("js a:9010", "the dialects are flo-js, flo-js-late, flo-python-0.1.1"),
         ("flo-js a:b", "a:b"),
