@@ -90,4 +90,6 @@ def test_a_strace_that_may_not_trace_is_refused(monkeypatch, tmp_path):
     program.write_text(f"#!{sys.executable}\nraise SystemExit('Operation not permitted')\n")
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert "permission to use ptrace: Operation not permitted" in liveness("--systems", "flo").stderr
+    assert (
+        "permission to use ptrace: Operation not permitted" in liveness("--systems", "flo").stderr
+    )
