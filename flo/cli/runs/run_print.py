@@ -8,6 +8,7 @@ import click
 from flo._util.display import escaped, moment, relative, span
 from flo.cli.common import output
 from flo.cli.common.terminal import echo, echo_unescaped
+from flo.cli.runs.step_labels import label_of
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
 
 COLOURS = {
@@ -108,21 +109,20 @@ def print_fact(name: str, value: object, colour: str | None = None) -> None:
 
 
 def _step_row(run: RunInfo, step: RunStep) -> tuple[str, ...]:
-    status = step.status
-    if step.ended_ms is None:
+    kind, name, status = label_of(step)
+    if step.ended_ms is None or step.kind in ("value", "post"):
         took = "-"
-    elif status == "open":
+    elif step.status == "open":
         took = f"ends {relative(step.ended_ms)}"
     else:
         took = span(step.ended_ms - step.began_ms)
-    if step.kind == "try" and status in ("open", "elapsed"):
-        # The status and the times of a try are those of the pause after it.
-        status, took = "failed", f"pause {took}"
+    if step.kind == "try":
+        took = "-" if step.ended_ms == step.began_ms else f"backoff {took}"
     began = f"+{span(step.began_ms - run.created_ms)}"
     is_error = status == "failed"
     result = brief(step.output, _VALUE_CHARACTERS if is_error else _CELL_CHARACTERS)
     said = " ".join(filter(None, (step.child, step.detail, result)))
-    return str(step.number), step.kind, step.name or "-", status, began, took, said
+    return str(step.number), kind, name or "-", status, began, took, said
 
 
 def brief(value: bytes | str, most: int) -> str:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from flo._util.display import span
 from flo.functions._history.core import End, History, has_succeeded
-from flo.functions._store.step_ids import UNDO
+from flo.functions._store import step_ids
 from flo.functions._store.step_marks import PAGE_NOTE
 from flo.functions._store.values import text_of
 from flo.functions.run_types import STATES, RunEntry
@@ -48,6 +48,8 @@ _SENTENCES = {
     "run.timed_out": "The run timed out",
     "attempt.failed": "An attempt failed",
     "attempt.lost": "An attempt was lost",
+    "saga.rollback.started": "The rollback began",
+    "saga.rollback.ended": "The rollback ended",
     "history.trimmed": "Earlier attempts, pauses and retries are no longer kept",
 }
 _SUBJECTS = {
@@ -61,10 +63,16 @@ _VERBS = {
     "started": "began",
     "timed_out": "timed out",
     "cancelled": "was given up",
+    "registered": "was registered",
     "patched": "was patched",
     "injected": "was given another output",
 }
-_ROUTINE = ("step.started", "step.completed", "step.cancelled", "note")
+_ROLLBACK_TYPES = {
+    step_ids.ROLLBACK: "saga.rollback.started",
+    step_ids.ROLLED_BACK: "saga.rollback.ended",
+}
+_REGISTERED = "saga.compensation.registered"
+_ROUTINE = ("step.started", "step.completed", "step.cancelled", _REGISTERED, "note")
 _TRY, _INSTANT = StepKind.TRY.value, (StepKind.VALUE.value, StepKind.POST.value)
 _OPEN = StepStatus.OPEN.value
 
@@ -116,6 +124,12 @@ def _step_marks(history: History, started_ms: int) -> Iterator[Mark]:
             if step.id:
                 yield Mark(began_ms, _STEP, 2 * number, "step.failed", number)
             continue
+        if step.id.startswith(step_ids.MISMATCH):
+            continue  # The block and the edit that accepts it have entries.
+        if step.id in _ROLLBACK_TYPES or step.id.startswith(step_ids.COMPENSATE):
+            what = _ROLLBACK_TYPES.get(step.id, _REGISTERED)
+            yield Mark(began_ms, _STEP, 2 * number + 1, what, number)
+            continue
         family = "saga.compensation." if _is_undo(step) else "step."
         if step.kind not in _INSTANT:
             yield Mark(began_ms, _STEP, 2 * number, family + "started", number)
@@ -125,7 +139,7 @@ def _step_marks(history: History, started_ms: int) -> Iterator[Mark]:
 
 
 def _is_undo(step: Step) -> bool:
-    return step.id.startswith(UNDO) or step.name.startswith(COMPENSATE)
+    return step.id.startswith(step_ids.UNDO) or step.name.startswith(COMPENSATE)
 
 
 def _note_marks(history: History) -> Iterator[Mark]:
@@ -174,6 +188,9 @@ def entry_of(history: History, mark: Mark) -> RunEntry:
 
 
 def _step_entry(step: Step, mark: Mark) -> RunEntry:
+    if step.id in _ROLLBACK_TYPES:
+        said = _with(_SENTENCES[mark.type], step.output)
+        return RunEntry(mark.at_ms, mark.type, said, True, mark.source, output=step.output or None)
     verb = mark.type.rpartition(".")[2]
     said, output = f"{_subject(step)} {_VERBS.get(verb, verb)}", None
     if verb == "failed":
@@ -217,8 +234,14 @@ def _end_entry(history: History, end: End, what: str) -> RunEntry:
 
 
 def _subject(step: Step) -> str:
-    name = text_of(step.name.removeprefix(COMPENSATE))
-    subject = "The compensation" if _is_undo(step) else _SUBJECTS.get(step.kind, "The step")
+    name, subject = (
+        text_of(step.name.removeprefix(COMPENSATE)),
+        _SUBJECTS.get(step.kind, "The step"),
+    )
+    if step.id.startswith(step_ids.COMPENSATE):
+        name, subject = name.removeprefix("compensate "), "The compensation"
+    elif _is_undo(step):
+        subject = "A try of the compensation" if step.kind == _TRY else "The compensation"
     is_unnamed = not name or (step.kind == StepKind.SLEEP and name == "sleep")
     return subject if is_unnamed else f"{subject} '{name}'"
 

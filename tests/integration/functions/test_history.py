@@ -185,8 +185,13 @@ async def test_a_rollback_is_in_the_history(node, client, app):
 
     node.serve(app)
     await error_of(run := await client.start(trip))
+    error = (await run.details()).error
     undone = [(it.type, it.summary) for it in await run.history() if "saga" in it.type]
     assert undone == [
+        ("saga.compensation.registered", "The compensation 'refund' was registered"),
+        ("saga.rollback.started", f"The rollback began: {error}"),
         ("saga.compensation.started", "The compensation 'refund' began"),
         ("saga.compensation.completed", "The compensation 'refund' completed"),
+        ("saga.rollback.ended", "The rollback ended"),
     ]
+    assert [it.name for it in await run.history() if it.type == "step.completed"] == ["price"]

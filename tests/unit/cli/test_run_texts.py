@@ -12,6 +12,7 @@ import pytest
 from flo._util.display import escaped, now_ms, span
 from flo.action_types import WorkerInfo, WorkerStatus, WorkerType
 from flo.cli.runs.run_inputs import input_of
+from flo.cli.runs.run_print import print_run
 from flo.functions._history.reasons import reasons, why_not_taken
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
 
@@ -98,3 +99,28 @@ def test_what_a_run_waits_for(kind: str, reason: str) -> None:
     found = reasons(replace(RUN, status=replace(READY, state="waiting"), steps=(step,) * 9))
     assert reason in found[0]
     assert found[5:] == ["It has 9 open waits in all."]
+
+
+@pytest.mark.parametrize(
+    ("stored", "row"),
+    [
+        (("s.1", "pay", "try", "elapsed", b"E"), "try pay failed +0ms backoff 2s E"),
+        (("s.1", "pay", "try", "cut", b"E"), "try pay failed +0ms backoff 2s E"),
+        (("s.1", "pay", "try", "dropped", b"E"), "try pay dropped +0ms backoff 2s E"),
+        (("r", "go", "receive", "elapsed", b""), "receive go timed_out +0ms 2s"),
+        (
+            ("@compensate/v", "compensate x", "value", "done", b""),
+            "compensation x registered +0ms -",
+        ),
+        (("@undo/v", "x", "step", "done", b""), "compensation x done +0ms 2s"),
+        (("@rollback", "rollback", "value", "done", b"E"), "value rollback began +0ms - E"),
+        (("@rolled-back", "rolled back", "value", "done", b""), "value rollback ended +0ms -"),
+        (
+            ("@mismatch/differs/3", "accept step 3", "value", "done", b"false"),
+            "mismatch step 3 found +0ms - false",
+        ),
+    ],
+)
+def test_a_step_is_shown_as_what_has_happened(capsys, stored: tuple, row: str) -> None:
+    print_run(replace(RUN, steps=(RunStep(0, *stored, None, "", 1, 2001),)), [])
+    assert " ".join(capsys.readouterr().out.splitlines()[-1].split()) == f"0 {row}"

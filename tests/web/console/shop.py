@@ -72,12 +72,19 @@ class Shop:
 
     @asynccontextmanager
     async def served(self, client: FloClient) -> AsyncIterator["Shop"]:
-        worker = client.new_worker(self.app, worker_id="shop-1")
-        working = asyncio.create_task(worker.start())
-        try:
-            while len(await client.runs.functions()) < 4:
-                assert not working.done(), working.exception()
+        async with serving(client, self.app):
             yield self
-        finally:
-            worker.stop()
-            await working
+
+
+@asynccontextmanager
+async def serving(client: FloClient, app: App, worker_id: str = "shop-1") -> AsyncIterator[None]:
+    """A worker, from the time that the cluster has all of its functions."""
+    worker = client.new_worker(app, worker_id=worker_id)
+    working = asyncio.create_task(worker.start())
+    try:
+        while len(await client.runs.functions()) < len(app.functions):
+            assert not working.done(), working.exception()
+        yield
+    finally:
+        worker.stop()
+        await working

@@ -3,29 +3,15 @@
 import { path, unlessMissing, useLive, write } from "../api.js";
 import { bytesIn, shown } from "../bytes.js";
 import { ask, Field } from "../dialog.js";
-import { count, date, NOTHING, span } from "../format.js";
+import { count, NOTHING, span } from "../format.js";
 import { href } from "../route.js";
-import {
-  Action,
-  Ago,
-  Alert,
-  Badge,
-  Card,
-  Empty,
-  Figures,
-  Filter,
-  Heading,
-  Loaded,
-  Name,
-  pageOf,
-  Pager,
-  Sentence,
-} from "../ui.js";
+import { Action, Ago, Alert, Badge, Card, Empty, Figures, Heading, Loaded, Sentence } from "../ui.js";
 import { Value } from "../value.js";
-import { html, useRef, useState } from "../vendor/standalone.module.js";
+import { html, useRef } from "../vendor/standalone.module.js";
 import { emit } from "./functions.js";
-import { edit, editedSteps, History, Moment, readHistory } from "./run_history.js";
+import { edit, History, Moment, readHistory } from "./run_history.js";
 import { workflowOf } from "./schedules.js";
+import { Timeline } from "./timeline.js";
 
 export const STATES = {
   ready: "",
@@ -37,7 +23,6 @@ export const STATES = {
   cancelled: "",
   timed_out: "critical",
 };
-const STEP_TONES = { open: "other", done: "good", elapsed: "good", failed: "critical" };
 const EDITABLE = ["step", "call", "receive", "event"];
 
 export const isRunId = (text) => /^r[0-7][0-9a-v]{25}$/.test(text);
@@ -142,93 +127,6 @@ function StepActions({ run, step }) {
   </div>`;
 }
 
-function Step({ run, step, from, to, isPast, isEdited }) {
-  const [open, setOpen] = useState(false);
-  const { number, name, kind, child, detail, began_ms: began } = step;
-  // An open try is the pause after a failure.
-  const status = kind === "try" && step.status !== "dropped" ? "failed" : step.status;
-  const ended = step.status === "open" ? to : (step.ended_ms ?? began);
-  const share = (ms) => Math.min(Math.max(ms / (to - from || 1), 0), 1);
-  const place = {
-    left: `calc((100% - 6px) * ${share(began - from)})`,
-    width: `calc(6px + (100% - 6px) * ${Math.min(share(ended - began), 1 - share(began - from))})`,
-  };
-  const output = bytesIn(step, "output");
-  const isMatch = kind === "event" && status === "open";
-  return html`<li class=${status}>
-    <details ontoggle=${({ target }) => setOpen(target.open)}>
-      <summary>
-        <span class="muted">${number}</span>
-        <span>
-          <${Name} of=${name || kind} />${" "}
-          ${name && name !== kind && kind !== "step" && html`<span class="muted">${kind}</span>`}
-          ${isEdited && html` <${Badge} tone="warning">edited<//>`}
-        </span>
-        <span><${Badge} tone=${STEP_TONES[status]}>${status}<//></span>
-        <span class="track"><span class=${STEP_TONES[status]} style=${place} /></span>
-        <span class="number muted">${span(ended - began)}</span>
-      </summary>
-      ${
-        open &&
-        html`<div class="inside">
-        <p class="muted">
-          Began at ${date(began)}.
-          ${
-            step.status === "open" &&
-            step.ended_ms &&
-            ` It times out at ${date(step.ended_ms)}.`
-          }
-          ${isMatch && step.output && html` It must have <code>${shown(step.output)}</code>.`}
-          ${child && html` It calls <a href=${href(["runs", child])}>${child}</a>. ${detail}`}
-        </p>
-        ${
-          output?.length > 0 &&
-          !isMatch &&
-          html`<${Value} bytes=${output} label=${status === "failed" ? "Error" : "Result"} />`
-        }
-        ${!isPast && html`<${StepActions} run=${run} step=${step} />`}
-      </div>`
-      }
-    </details>
-  </li>`;
-}
-
-function Timeline({ route, run, at }) {
-  const { rows, next } = pageOf(
-    route,
-    run.steps,
-    (step) => `${step.name} ${step.kind} ${step.status}`,
-  );
-  const times = run.steps.map((step) => step.began_ms);
-  const from = Math.min(run.created_ms, ...times);
-  const to = Math.max(run.ended_ms ?? at ?? Date.now(), ...times);
-  const edited = editedSteps(run);
-  return html`<${Card}
-    title="Steps"
-    tools=${html`<${Filter} route=${route} name="filter" label="Name or status" />`}
-  >
-    ${
-      rows.length
-        ? html`<ol class="timeline">
-          ${rows.map(
-            (step) =>
-              html`<${Step}
-                key=${step.number}
-                run=${run}
-                step=${step}
-                from=${from}
-                to=${to}
-                isPast=${at !== null}
-                isEdited=${edited.has(step.number)}
-              />`,
-          )}
-        </ol>`
-        : html`<${Empty} title="No step matches" />`
-    }
-    <${Pager} route=${route} next=${next} />
-  <//>`;
-}
-
 export const Data = ({ title, bytes, none }) =>
   html`<${Card} title=${title}>
     <div class="inside">
@@ -262,7 +160,10 @@ const Details = ({ route, run, history, at }) => html`
     <div>${run.why.map((text) => html`<p><${Sentence} text=${text} /></p>`)}</div>
   </div>`
   }
-  ${run.steps.length > 0 && html`<${Timeline} key="steps" route=${route} run=${run} at=${at} />`}
+  ${
+    run.steps.length > 0 &&
+    html`<${Timeline} key="steps" route=${route} run=${run} at=${at} Actions=${StepActions} />`
+  }
   <div class="pair" key="data">
     <${Data} title="Input" bytes=${bytesIn(run, "input")} none="None." />
     <${Data}

@@ -1,0 +1,43 @@
+"""Labels the steps of a run by what has happened. The console's `timeline.js` has the same rules.
+
+A worker stores its own records as steps that are `done`, and a failed attempt as the wait for the
+next one. Their stored kinds and statuses would mislead a reader.
+"""
+
+from typing import NamedTuple
+
+from flo.functions._store import step_ids
+from flo.functions.run_types import RunStep
+
+_LIMITED_WAITS = ("receive", "event", "call")
+
+
+class Label(NamedTuple):
+    kind: str
+    name: str
+    status: str
+
+
+def label_of(step: RunStep) -> Label:
+    label = _unless_dropped(step)
+    return label._replace(status="dropped") if step.status == "dropped" else label
+
+
+def _unless_dropped(step: RunStep) -> Label:
+    step_id, stored = step.id.encode(errors="replace"), Label(step.kind, step.name, step.status)
+    if step.kind == "try":
+        return stored._replace(status="failed")
+    if step.kind in _LIMITED_WAITS and step.status == "elapsed":
+        return stored._replace(status="timed_out")
+    if step_id.startswith(step_ids.COMPENSATE):
+        return Label("compensation", step.name.removeprefix("compensate "), "registered")
+    if step_id.startswith(step_ids.UNDO):
+        return stored._replace(kind="compensation")
+    if step_id == step_ids.ROLLBACK:
+        return stored._replace(status="began")
+    if step_id == step_ids.ROLLED_BACK:
+        return stored._replace(name="rollback", status="ended")
+    if step_id.startswith(step_ids.MISMATCH):
+        status = "accepted" if step.output == step_ids.ACCEPTED else "found"
+        return Label("mismatch", step.name.removeprefix("accept "), status)
+    return stored
