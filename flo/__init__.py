@@ -109,6 +109,7 @@ from flo.export_types import ImportResult
 from flo.functions._sourcing.subscription import Subscription
 from flo.functions.app import App, Function
 from flo.functions.context import Context
+from flo.functions.current import Call, CurrentRun, Middleware, current_run
 from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.entities import EntityOperations
 from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
@@ -278,6 +279,7 @@ __all__ = [
     "AuditResult",
     "BadRequestError",
     "BlockTooLongError",
+    "Call",
     "CallFinished",
     "CallRetried",
     "ClientEvent",
@@ -290,6 +292,7 @@ __all__ = [
     "ConnectionFailedError",
     "Context",
     "CrossShardError",
+    "CurrentRun",
     "DeleteOptions",
     "Delivery",
     "DequeueOptions",
@@ -349,6 +352,7 @@ __all__ = [
     "Message",
     "MessageHandled",
     "MessageSeq",
+    "Middleware",
     "NackOptions",
     "NamespaceConfigureOptions",
     "NamespaceInfo",
@@ -486,5 +490,6 @@ __all__ = [
     "WorkflowSyncResult",
     "WrongLoopError",
     "__version__",
+    "current_run",
     "is_connection_error",
 ]

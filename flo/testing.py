@@ -38,6 +38,7 @@ def run(
     outbox: list[Any] | None = None,
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
+    state: object = None,
 ) -> Any:
     """Returns the result of a run whose waits take no time. In an event loop, await it.
 
@@ -49,6 +50,7 @@ def run(
     outbox: a list that gets the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and `ctx.emit`.
     version: `ctx.version`, for a run that an earlier version began.
     secrets: values by name. Each function gets those that it declares.
+    state: what `current_run().state` is. Without it, the app's lifespan really runs.
 
     Raises RunFailedError, and ValidationError if the run would wait for ever.
 
@@ -62,6 +64,7 @@ def run(
         print(flo.testing.run(ask, messages={"approval": True}))  # True
     """
     rehearsal = _rehearsal(steps, calls, events, outbox, secrets)
+    rehearsal.state = state
     main = _first_run(rehearsal, function, value, messages, version)
 
     async def play() -> object:
@@ -86,6 +89,7 @@ def record(
     outbox: list[Any] | None = None,
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
+    state: object = None,
 ) -> Any:
     """As `run`, but returns a `Record` of the run and its steps, also if it has failed.
 
@@ -101,6 +105,7 @@ def record(
         print(record.status, record.compensations)  # failed ['print']
     """
     rehearsal = _rehearsal(steps, calls, events, outbox, secrets)
+    rehearsal.state = state
     main = _first_run(rehearsal, function, value, messages, version)
 
     async def play() -> Record:

@@ -1,10 +1,22 @@
 """Checks the options of a function, and converts them to what the cluster stores."""
 
+import inspect
 from collections import abc
 from collections.abc import Iterable, Mapping
 from types import NoneType, UnionType
-from typing import Annotated, Any, NotRequired, Required, TypeAlias, Union, get_args, get_origin
+from typing import (
+    Annotated,
+    Any,
+    NotRequired,
+    Required,
+    TypeAlias,
+    TypeVar,
+    Union,
+    get_args,
+    get_origin,
+)
 
+from flo._util.annotations import signature_of
 from flo._validation.checks import within, within_if_given
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
@@ -23,8 +35,45 @@ PATTERNS_MAX = 16
 Cancellers: TypeAlias = str | list[str] | Mapping[str, str | None]
 Debounce: TypeAlias = Duration | tuple[Duration, Duration]
 
+_T = TypeVar("_T")
 _SEVERAL = (list, tuple, set, frozenset, abc.Sequence)
 _WRAPPERS = (Union, UnionType, Annotated, Required, NotRequired)
+
+
+def checked_middleware(middleware: _T) -> _T:
+    if not _takes(middleware, 1) or _is_async_code(middleware):
+        raise ValidationError(
+            f"middleware of {middleware!r:.80}: give a callable that takes a flo.Call and returns a"
+            " context manager for `with`, such as a `def` with @contextlib.contextmanager"
+        )
+    return middleware
+
+
+def checked_lifespan(lifespan: _T) -> _T:
+    if lifespan is not None and (not _takes(lifespan, 0) or inspect.iscoroutinefunction(lifespan)):
+        raise ValidationError(
+            f"lifespan of {lifespan!r:.80}: give a callable without parameters that returns a"
+            " context manager, such as a function with @contextlib.asynccontextmanager"
+        )
+    return lifespan
+
+
+def _takes(code: Any, count: int) -> bool:
+    """Whether it can be called with so many arguments, and is no bare generator."""
+    if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
+        return False
+    try:
+        signature_of(code).bind(*range(count))
+    except TypeError:
+        return False
+    except ValueError:  # Some code in C has no signature.
+        pass
+    return True
+
+
+def _is_async_code(code: Any) -> bool:
+    inner = inspect.unwrap(code)
+    return inspect.iscoroutinefunction(inner) or inspect.isasyncgenfunction(inner)
 
 
 def settings_of(

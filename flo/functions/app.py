@@ -2,10 +2,21 @@
 
 import inspect
 import json
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from functools import cached_property, partial, update_wrapper, wraps
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Generic,
+    ParamSpec,
+    Protocol,
+    TypeAlias,
+    TypeVar,
+    cast,
+    overload,
+)
 
 from flo._util.annotations import signature_of
 from flo._validation.checks import within
@@ -17,6 +28,8 @@ from flo.functions._options import (
     Cancellers,
     Debounce,
     check_paths,
+    checked_lifespan,
+    checked_middleware,
     patterns_of,
     rules_of,
     settings_of,
@@ -32,12 +45,16 @@ from flo.wire.messages.run_rules import Rules, Settings
 if TYPE_CHECKING:
     from flo.functions.blocking import Context as BlockingContext
     from flo.functions.context import Context
+    from flo.functions.current import Middleware
 
 _NO_RULES = Rules()
 _FIRST_POLICY = Policy()
 
 In = TypeVar("In")
 Out = TypeVar("Out")
+_Lifespan: TypeAlias = Callable[
+    [], AbstractAsyncContextManager[object] | AbstractContextManager[object]
+]
 
 
 class Function(Generic[In, Out]):
@@ -66,6 +83,8 @@ class Function(Generic[In, Out]):
         secrets: tuple[str, ...] = (),
         policy: Policy = _FIRST_POLICY,
         run_options: tuple[str, ...] = (),
+        middleware: "Sequence[Middleware]" = (),
+        lifespan: _Lifespan | None = None,
     ) -> None:
         update_wrapper(self, code, updated=())
         self.name = name
@@ -79,6 +98,9 @@ class Function(Generic[In, Out]):
         self._schedule = schedule and schedule.ruled(policy.overlap, policy.coalesce)
         self._secrets = secrets
         self._policy = policy
+        self._middleware = middleware
+        """The list of its app, which may still grow."""
+        self._lifespan = lifespan
         self._is_strict = policy.is_strict
         self._run_options = run_options
         """The options with other values than their defaults that only a run obeys."""
@@ -278,6 +300,10 @@ class App:
     `edition=2` selects the rules and defaults that are safe through deploys and outages, and is
     what new programs should use. Edition 1 keeps those that older programs rely on.
 
+    middleware: as for `add_middleware`; the first is outermost.
+    lifespan: returns a context manager, async or blocking, that a worker enters before its first
+        run and leaves after its last. Its value is `flo.current_run().state`.
+
     Example:
         app = App("shop", edition=2)
 
@@ -286,13 +312,24 @@ class App:
             return f"Hello, {name}"
     """
 
-    def __init__(self, name: str = "app", *, edition: int = 1) -> None:
+    def __init__(
+        self,
+        name: str = "app",
+        *,
+        edition: int = 1,
+        middleware: "Iterable[Middleware]" = (),
+        lifespan: _Lifespan | None = None,
+    ) -> None:
         name_of("app name", name)
         self.name = name
         self.edition = edition
         self._edition = edition_of(edition)
         self._functions: dict[str, Function[Any, Any]] = {}
         self._projections: dict[str, Projection[Any]] = {}
+        if not isinstance(middleware, Iterable):
+            raise ValidationError(f"middleware of {middleware!r:.80}: give a list")
+        self._middleware = [checked_middleware(each) for each in middleware]
+        self._lifespan = checked_lifespan(lifespan)
 
     @property
     def functions(self) -> Mapping[str, Function[Any, Any]]:
@@ -303,6 +340,24 @@ class App:
     def projections(self) -> Mapping[str, Projection[Any]]:
         """The projections by name."""
         return MappingProxyType(self._projections)
+
+    def add_middleware(self, middleware: "Middleware") -> None:
+        """Adds a middleware inside the earlier ones, for all functions. Raises ValidationError.
+
+        It gets a `Call` for each attempt of a job, step or compensation, and returns a context
+        manager, which is entered in the thread that runs the code. It cannot suppress an error.
+
+        Example:
+            from contextlib import contextmanager
+
+            @contextmanager
+            def announced(call: Call):
+                print("begins", call.kind, call.name)
+                yield
+
+            App(edition=2).add_middleware(announced)
+        """
+        self._middleware.append(checked_middleware(middleware))
 
     def projection(
         self,
@@ -434,6 +489,8 @@ class App:
             on=patterns_of(on),
             schedule=_schedule(every, timezone),
             secrets=declared(secrets),
+            middleware=self._middleware,
+            lifespan=self._lifespan,
             policy=self._edition.policy._replace(
                 keep_failed_ms=0
                 if keep_failed is None

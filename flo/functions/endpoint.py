@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from copy import copy
+from traceback import format_exc
 from typing import TYPE_CHECKING, Any
 
 from flo._util.asgi import Message, Receive, Send
@@ -67,6 +68,7 @@ class FunctionEndpoint:
     async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
         """Registers the functions on entry, and on exit closes what the endpoint has opened.
         In between the endpoint is in the list of workers, and so holds its definitions.
+        The app's own lifespan is entered first, and left last.
 
         A web server does this itself. Give it to a framework that has the endpoint as a route.
 
@@ -77,13 +79,17 @@ class FunctionEndpoint:
             async with endpoint.lifespan():
                 pass  # as in FastAPI(lifespan=endpoint.lifespan)
         """
+        from flo.functions._runtime import lifespan
         from flo.functions._runtime.endpoint_presence import present
 
         try:
-            ownership = await self._announce()
-            gateway, blocks = self._client.runs._gateway, self._routed().blocks
-            async with present(gateway, self._id, self._app, ownership, blocks):
-                yield
+            await self._open()
+            async with lifespan.entered(self._app._lifespan) as state:
+                self._routed().set_state(state)
+                ownership = await self._announce()
+                gateway, blocks = self._client.runs._gateway, self._routed().blocks
+                async with present(gateway, self._id, self._app, ownership, blocks):
+                    yield
         finally:
             route, self._route = self._route, None
             if route is not None:
@@ -127,13 +133,17 @@ class FunctionEndpoint:
 
     async def _live(self, receive: Receive, send: Send) -> None:
         await receive()
+        phase = "startup"
         try:
             async with self.lifespan():
                 await send({"type": "lifespan.startup.complete"})
+                phase = "shutdown"
                 await receive()
         except FloError as error:
             message = f"the functions were not registered: {error}"
             await send({"type": "lifespan.startup.failed", "message": message})
+        except Exception:  # A server would take it for a lack of lifespans, and go on.
+            await send({"type": f"lifespan.{phase}.failed", "message": format_exc()})
         else:
             await send({"type": "lifespan.shutdown.complete"})
 

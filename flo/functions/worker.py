@@ -59,6 +59,7 @@ class FunctionWorker(BaseWorker):
             worker_id = new_worker_id()
         self._gateway = gateway
         self._app = app
+        self._state: object = None
         self._concurrency = within("concurrency", concurrency, 1, CONCURRENCY_MAX)
         self._labels = labels_of(labels, WORKER_LABELS_MAX)
         self._metadata = json.dumps(dict(labels)).encode() if labels else None
@@ -85,10 +86,17 @@ class FunctionWorker(BaseWorker):
         for projection in self._app.projections.values():
             await Projections(self._gateway).define(projection._definition)
 
+    async def _work(self) -> None:
+        from flo.functions._runtime import lifespan
+
+        async with lifespan.entered(self._app._lifespan) as self._state:
+            await super()._work()
+
     def _new_crew(self) -> Shift:
         # Imported late: most programs only start runs.
         from flo.functions._runtime.host import Host
         from flo.functions._runtime.loop import Crew
 
         host = Host(self._gateway, self._id, self._concurrency)
+        host.state = self._state
         return Crew(host, self._app, self._labels, self._metadata)

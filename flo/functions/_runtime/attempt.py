@@ -16,8 +16,10 @@ from flo.functions._runtime import refusals, saga
 from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_ms
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
+from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.replay import Replay
+from flo.functions._runtime.scope import Running, Scope, running
 from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
 from flo.functions._store.gateway import Gateway, verify_input
 from flo.functions._store.values import describe, text_of
@@ -29,6 +31,7 @@ from flo.wire.messages.run import FunctionList, Note, RunGet, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import Next, RunState, StepKind
 from flo.wire.status import Reason
+from flo.wire.tuples import build
 
 _CLEANUP_S = 5.0
 """How long a task waits for the `finally` blocks of a function that it has closed."""
@@ -53,6 +56,7 @@ class Attempt:
         """What the run had stored beyond the point at which the code has failed."""
         self._missed: Entry | None = None
         """One of those that a wind-down of the saga cannot have begun."""
+        self._scope = Scope(host, function, task)
         self.task = task
         self.seat = Seat(host)
         self.is_reporting = False
@@ -63,6 +67,8 @@ class Attempt:
 
     async def run(self) -> None:
         """Needs the seat, and leaves it before the last report."""
+        outer = running.get()
+        self.enter()
         try:
             if self.task.failures > FAILURES_AT_ONCE and await self._delay_after_crash():
                 return
@@ -73,12 +79,19 @@ class Attempt:
         except FloError as error:
             await self._give_up(error)
         finally:
+            running.set(outer)
             if self._replay is not None:
                 alive = [each for each in self._replay.cancelled if not each.done()]
                 self._replay.cancelled.clear()
                 self._replay.undos.clear()
                 if alive:
                     await asyncio.wait(alive, timeout=_CLEANUP_S)
+            self._scope.close()
+
+    def enter(self) -> None:
+        """Makes this the current run of the calling task."""
+        attempts = self._function._settings.attempts
+        running.set(build(Running, (self._scope, None, self.task.failures + 1, attempts)))
 
     def _report(self, ending: Ending) -> Awaitable[None]:
         self.seat.leave()
@@ -212,9 +225,9 @@ class Attempt:
         function, replay = self._function, self._replay
         code, settings = function._code, function._settings
         if replay is None:
-            work = partial(code, *arguments)
-            running = work() if function._is_async else self._host.run_blocking(work)
-            return limited(running, settings.task_ms) if settings.task_ms else running
+            work = with_middleware(partial(code, *arguments), is_async=function._is_async)
+            begun = work() if function._is_async else self._host.run_blocking(work)
+            return limited(begun, settings.task_ms) if settings.task_ms else begun
         backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
         context = Context(replay, Rules(settings.attempts, backoff_ms))
         if function._is_async:
@@ -228,7 +241,7 @@ class Attempt:
                 journal.marks.restore(await self._notes())
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
             self._journal.load(await insist(read))
-        replay = self._replay = Replay(
+        replay = self._replay = self._scope.replay = Replay(
             self._host, task, self._journal, self.seat, self._function._policy
         )
         replay.encode_input = self._function._encode_input

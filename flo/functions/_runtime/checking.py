@@ -9,6 +9,7 @@ from typing import Any, NoReturn
 
 from flo.exceptions import LeaseLostError, NotFoundError, ValidationError
 from flo.functions._history.conversions import function_of
+from flo.functions._runtime import lifespan
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.journal import Ending
@@ -32,7 +33,8 @@ _OPEN = (1 << RunState.COMPLETED) - 1
 
 _is_checking = ContextVar("flo check", default=False)
 # What a worker would log about a run is in the report.
-logging.getLogger("flo.worker").addFilter(lambda _: not _is_checking.get())
+for _name in ("flo.worker", "flo.worker.run"):
+    logging.getLogger(_name).addFilter(lambda _: not _is_checking.get())
 
 
 class _WouldWriteError(Exception):
@@ -70,6 +72,10 @@ class Check:
 
     async def run(self) -> CheckReport:
         """Raises FloError."""
+        async with lifespan.entered(self._app._lifespan) as self._host.state:
+            return await self._run()
+
+    async def _run(self) -> CheckReport:
         tasks: set[asyncio.Task[None]] = set()
         try:
             async for run in self._open_runs():
@@ -165,6 +171,7 @@ class Check:
         self, function: Function[Any, Any], task: wire.Task
     ) -> tuple[Ending, Mismatch | None]:
         attempt = Attempt(self._host, function, task)
+        attempt.enter()
         try:
             if not attempt.seat.is_taken:
                 await attempt.seat.take()

@@ -11,6 +11,8 @@ from typing import TypeGuard
 
 from flo._util.concurrency_limit import Slots
 from flo.functions._runtime.blocked import Blocks
+from flo.functions._runtime.middleware import with_middleware
+from flo.functions._runtime.scope import NOT_ENTERED
 from flo.functions._runtime.unread_checks import UnreadChecks
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal
@@ -28,6 +30,8 @@ class Host:
         self.worker = worker
         self.concurrency = concurrency
         self.stopping = False
+        self.state = NOT_ENTERED
+        """The value of the app's lifespan."""
         self.slots = Slots(concurrency)
         self.claimed = 0
         """Tasks that have a seat or wait for one."""
@@ -40,7 +44,9 @@ class Host:
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         """Tries a step once; `flo.testing` replaces steps by name."""
-        return await (work() if _is_async(work) else self.run_blocking(work))
+        if _is_async(work):
+            return await with_middleware(work, is_async=True)()
+        return await self.run_blocking(with_middleware(work, is_async=False))
 
     async def read_secrets(self, names: Sequence[str]) -> Mapping[str, str]:
         return await reveal(self.gateway, names)

@@ -4,11 +4,13 @@ import asyncio
 import json
 from collections import defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
 from functools import partial
 from time import time_ns
 from typing import Any, NoReturn
 
 from flo.exceptions import NotConnectedError, ValidationError
+from flo.functions._runtime import lifespan
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.host import Host
 from flo.functions._store.event_records import Event, encode_event
@@ -148,6 +150,8 @@ class Rehearsal(Gateway):
         self._replaced = replaced
         self.calls: dict[str, object] = {}
         """What replaces functions only, also those that a run starts."""
+        self.state: object = None
+        """What replaces the value of the app's lifespan."""
         self._started: list[Played] = []
         self._posts = posts
         self._host = _Host(self, replaced)
@@ -176,14 +180,16 @@ class Rehearsal(Gateway):
     async def play(self, main: Played) -> None:
         """Returns when this run has ended, and the stand-ins that it has started. Then the
         runs that their callers have left are rolled back."""
+        opener = main.function._lifespan if self.state is None else partial(nullcontext, self.state)
         try:
-            await self._play(main)
-            for run in self._started:
-                await self._play(run)
-            for run in list(self._runs.values()):
-                if run.state < RunState.COMPLETED and split_memo(run.memo)[1] == COMPENSATES:
-                    run.cancel(self._now_ms)
+            async with lifespan.entered(opener) as self._host.state:
+                await self._play(main)
+                for run in self._started:
                     await self._play(run)
+                for run in list(self._runs.values()):
+                    if run.state < RunState.COMPLETED and split_memo(run.memo)[1] == COMPENSATES:
+                        run.cancel(self._now_ms)
+                        await self._play(run)
         finally:
             self._host.close()
 

@@ -56,6 +56,10 @@ class Route:
         self.blocks = self._host.blocks
         self._serving: set[Lease] = set()
 
+    def set_state(self, state: object) -> None:
+        """The value of the app's lifespan."""
+        self._host.state = state
+
     def close(self) -> None:
         self._host.close()
 

@@ -15,6 +15,7 @@ from flo.functions._runtime.branches import current
 from flo.functions._runtime.journal import Entry
 from flo.functions._runtime.marking import mark_of_values
 from flo.functions._runtime.replay import Replay
+from flo.functions._runtime.scope import Running, running
 from flo.functions._store.event_records import Event, data_of
 from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_marks import Mark
@@ -152,15 +153,18 @@ async def _try(
     replay.running += 1
     replay.tree.hold(branch)
     current.set(None)
+    outer = running.get()
+    running.set(outer and build(Running, (outer.scope, name, tries, rules.attempts)))
     try:
-        running = replay.host.run_step(name, work)
-        result = await (running if rules.timeout_ms is None else limited(running, rules.timeout_ms))
+        begun = replay.host.run_step(name, work)
+        result = await (begun if rules.timeout_ms is None else limited(begun, rules.timeout_ms))
     except FAILURES as error:
         if is_interruption(error):
             raise
         failure = error
     finally:
         current.set(branch)
+        running.set(outer)
         replay.tree.loose.add(branch)
         replay.running -= 1
     took_ms = round((perf_counter() - began_s) * 1000)

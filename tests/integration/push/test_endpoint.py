@@ -3,12 +3,13 @@
 import asyncio
 import json
 import time
+from contextlib import contextmanager, nullcontext
 
 import httpx
 import pytest
 from fastapi import FastAPI
 
-from flo import App, Context, FloClient
+from flo import App, Context, FloClient, current_run
 from flo.functions._store import leases
 from flo.functions._store import push as _pushing
 from flo.functions._store import secrets as _secrets
@@ -185,3 +186,30 @@ async def test_an_announcement_lets_blocked_runs_go_on(node, client, port, monke
         is_broken = False
         await endpoint.announce()
         await run.result(PATIENCE_S)
+
+
+async def test_the_middleware_and_lifespan_of_the_app_apply(client, port):
+    told = []
+
+    @contextmanager
+    def lifespan():
+        yield "pool"
+        told.append("closed")
+
+    app = App(lifespan=lifespan, middleware=[lambda call: nullcontext(told.append(call.name))])
+    app.function(name="job")(lambda: current_run().state)
+    async with port.serving(client.new_endpoint(app, url=port.url, unsigned=True), lifespan="on"):
+        assert await client.call("job", timeout=PATIENCE_S) == "pool"
+    assert told == ["job", "closed"]
+
+
+async def test_a_lifespan_that_fails_stops_the_web_server(client, port):
+    app = App(lifespan=lambda: {}["database"])
+    app.function(name="job")(lambda: None)
+    received, sent = asyncio.Queue(), asyncio.Queue()
+    received.put_nowait({"type": "lifespan.startup"})
+    endpoint = client.new_endpoint(app, url=port.url, unsigned=True)
+    await endpoint({"type": "lifespan"}, received.get, sent.put)
+    answer = sent.get_nowait()
+    assert answer["type"] == "lifespan.startup.failed"
+    assert "KeyError: 'database'" in answer["message"]

@@ -1,0 +1,50 @@
+"""The context variable that tells user code which run it belongs to."""
+
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+if TYPE_CHECKING:
+    from flo.functions._runtime.host import Host
+    from flo.functions._runtime.replay import Replay
+    from flo.functions.app import Function
+    from flo.wire.messages.run import Task
+
+NOT_ENTERED = object()
+"""In place of the value of a lifespan."""
+
+
+class Scope:
+    """One task. A context may outlive it, as in a pool's connection, so `close` drops its data."""
+
+    __slots__ = ("created_ms", "function", "host", "replay", "run")
+
+    def __init__(self, host: "Host", function: "Function[Any, Any]", task: "Task") -> None:
+        self.host = host
+        self.function = function
+        self.run = task.run
+        self.created_ms = task.created_ms
+        self.replay: Replay | None = None
+
+    @property
+    def is_replaying(self) -> bool:
+        if (replay := self.replay) is None:
+            return False
+        if replay.is_sealed or replay.tree.is_closed:
+            return True
+        # Changed code may never ask for some stored steps, so new work also ends a replay.
+        return bool(replay.journal.stored) and replay.journal.count <= replay.task.step_count
+
+    def close(self) -> None:
+        self.replay = None
+
+
+class Running(NamedTuple):
+    """An attempt of a function, or of one of its steps."""
+
+    scope: Scope
+    step: str | None
+    attempt: int
+    attempts: int
+
+
+running: ContextVar[Running | None] = ContextVar("flo run", default=None)

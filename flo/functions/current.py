@@ -1,0 +1,155 @@
+"""What running code and its middleware know about their run."""
+
+import logging
+from collections.abc import Callable, Mapping, MutableMapping
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+
+from flo.exceptions import ValidationError
+from flo.functions._runtime.scope import NOT_ENTERED, Running, running
+from flo.functions._store.schedules import slot_of_run
+from flo.wire.messages.run_ids import format_id
+
+if TYPE_CHECKING:
+    _Adapter = logging.LoggerAdapter[logging.Logger]
+else:
+    _Adapter = logging.LoggerAdapter
+
+_logger = logging.getLogger("flo.worker.run")
+
+
+class CurrentRun:
+    """The run whose code is executing, from `flo.current_run()`.
+
+    Example:
+        @App(edition=2).function
+        async def resize(image: str) -> None:
+            run = current_run()
+            run.logger.info("attempt %d of %d", run.attempt, run.max_attempts)
+    """
+
+    __slots__ = ("_running", "_scope")
+
+    def __init__(self, found: Running) -> None:
+        self._running = found
+        self._scope = found.scope
+
+    def __repr__(self) -> str:
+        return f"<CurrentRun {self.id} of {self.function!r}, attempt {self.attempt}>"
+
+    @property
+    def id(self) -> str:
+        """The id of the run; also an idempotency key for other systems."""
+        return format_id(self._scope.run)
+
+    @property
+    def function(self) -> str:
+        """The name of its function."""
+        return self._scope.function.name
+
+    @property
+    def step(self) -> str | None:
+        """The name of the step or compensation that is executing, if any."""
+        return self._running.step
+
+    @property
+    def attempt(self) -> int:
+        """The number of this attempt, from 1. Inside a step it counts that step's attempts."""
+        return self._running.attempt
+
+    @property
+    def max_attempts(self) -> int:
+        """The number of the last attempt."""
+        return self._running.attempts
+
+    @property
+    def created_at(self) -> datetime:
+        """When the run was started, in UTC."""
+        return datetime.fromtimestamp(self._scope.created_ms / 1000, UTC)
+
+    @property
+    def scheduled_at(self) -> datetime | None:
+        """The time of the function's `every=` for which the run was started, in UTC, however late
+        it executes. None for other runs."""
+        scope = self._scope
+        function, gateway = scope.function, scope.host.gateway
+        if function._schedule is None:
+            return None
+        ms = slot_of_run(
+            gateway, function._encoded_name, function._schedule, scope.run, scope.created_ms
+        )
+        return None if ms is None else datetime.fromtimestamp(ms / 1000, UTC)
+
+    @property
+    def state(self) -> Any:
+        """The value of the app's lifespan. Raises ValidationError if there is none."""
+        state = self._scope.host.state
+        if state is NOT_ENTERED:
+            raise ValidationError(
+                "no lifespan is active: give App(lifespan=...), and let a web framework that has"
+                " the endpoint as a route run endpoint.lifespan"
+            )
+        return state
+
+    @property
+    def is_replaying(self) -> bool:
+        """Whether a durable function is repeating code that an earlier task has executed."""
+        return self._running.step is None and self._scope.is_replaying
+
+    @property
+    def logger(self) -> "logging.LoggerAdapter[logging.Logger]":
+        """The logger `flo.worker.run`, silent during replays. Its messages begin with the run's id,
+        and its records have the attributes `run_id`, `function`, `step` and `attempt`."""
+        return _RunLogger(self)
+
+
+class _RunLogger(_Adapter):
+    def __init__(self, run: CurrentRun) -> None:
+        super().__init__(_logger)
+        self._run = run
+
+    def isEnabledFor(self, level: int) -> bool:
+        return _logger.isEnabledFor(level) and not self._run.is_replaying
+
+    def process(
+        self, msg: object, kwargs: MutableMapping[str, Any]
+    ) -> tuple[str, MutableMapping[str, Any]]:
+        run = self._run
+        own = {"run_id": run.id, "function": run.function, "step": run.step, "attempt": run.attempt}
+        given: Mapping[str, object] = kwargs.get("extra") or {}
+        kwargs["extra"] = {**own, **given}
+        return f"run {run.id}: {msg}", kwargs
+
+
+def current_run() -> CurrentRun:
+    """The run of the calling job, durable function or step. Raises ValidationError elsewhere.
+
+    Example:
+        @App(edition=2).function
+        async def charge(order: int) -> str:
+            return f"idempotency key {current_run().id}"
+    """
+    found = running.get()
+    if found is None:
+        raise ValidationError(
+            "current_run() is called outside of a run: use flo.testing.run in a test, and"
+            " contextvars.copy_context().run in a thread of your own"
+        )
+    return CurrentRun(found)
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """One attempt of a job or a step, as a middleware gets it."""
+
+    kind: Literal["job", "step"]
+    """A compensation is a step."""
+    name: str
+    """That of the job's function, or of the step."""
+    run: CurrentRun
+
+
+Middleware: TypeAlias = Callable[[Call], AbstractContextManager[object]]
+"""Returns a context manager, which is entered around the code in the thread that runs it."""
