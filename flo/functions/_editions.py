@@ -19,6 +19,8 @@ class Policy(NamedTuple):
     """Values that would not come back equal, and calls that a replay would break, are refused."""
     delays_after_crashes: bool = False
     """From its third failure on, a run waits for its backoff after a lost lease too."""
+    waits_for_timed_out: bool = False
+    """No attempt begins while timed-out code of its run or its concurrency key still runs."""
 
     # Options of `App.function`:
     keep_failed_ms: int = 0
@@ -45,6 +47,7 @@ _EDITIONS = {
             leaves_input=True,
             is_strict=True,
             delays_after_crashes=True,
+            waits_for_timed_out=True,
         ),
         {
             # The backoffs add up to about an hour.

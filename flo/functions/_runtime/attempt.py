@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, cast
@@ -20,14 +20,16 @@ from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.scope import Running, Scope, running
-from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
+from flo.functions._runtime.steps import Rules, is_permanent
+from flo.functions._runtime.time_limits import Pending, TimeLimit, limited, overdue
+from flo.functions._runtime.timed_out import GRACE_S, RETRY_MS
 from flo.functions._store.gateway import Gateway, verify_input
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
 from flo.functions.context import Context
 from flo.functions.secret_types import Secrets
 from flo.wire.messages.engine_terms import WORKFLOW
-from flo.wire.messages.run import FunctionList, Note, RunGet, Task
+from flo.wire.messages.run import FunctionList, Note, RunGet, Step, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import Next, RunState, StepKind
 from flo.wire.status import Reason
@@ -40,6 +42,7 @@ _SEALED_MS = 30_000
 _NOT_UPGRADED = (Reason.UNKNOWN_OP.name, Reason.MALFORMED.name, Reason.OUT_OF_RANGE.name)
 _CANNOT_CONTINUE = "ctx.continue_as_new needs a cluster at level 15: finish the upgrade to 0.13.0"
 _UPGRADE_LOOK_MS = 5000
+_AFTER_TIMED_OUT_CODE = Ending(Next.RELEASE, amount=RETRY_MS)
 
 _logger = logging.getLogger("flo.worker")
 
@@ -50,7 +53,8 @@ class Attempt:
     def __init__(self, host: Host, function: Function[Any, Any], task: Task) -> None:
         self._host = host
         self._function = function
-        self._journal = Journal(host, task, function._policy)
+        self._journal = Journal(host, task, function._policy, function._rules)
+        self.timeouts = self._journal.timeouts
         self._replay: Replay | None = None
         self._ahead: list[Entry] | None = None
         """What the run had stored beyond the point at which the code has failed."""
@@ -72,7 +76,14 @@ class Attempt:
         try:
             if self.task.failures > FAILURES_AT_ONCE and await self._delay_after_crash():
                 return
-            ending = await (self._drive() if self._function._has_context else self._call())
+            if self._function._has_context:
+                ending = await self._drive()
+            elif self._may_meet_timed_out_code() and await self.timeouts.is_marked():
+                ending = _AFTER_TIMED_OUT_CODE
+            else:
+                ending = await self._call()
+            if self.timeouts.has_expired:
+                ending = await self._after_timeout(ending)
             await (self._continue if ending.next is Next.CONTINUE else self._report)(ending)
             if self._replay is not None and (self._replay.has_received or self.task.step_count):
                 await self._warn_of_unread(ending, has_received=self._replay.has_received)
@@ -85,13 +96,24 @@ class Attempt:
                 self._replay.cancelled.clear()
                 self._replay.undos.clear()
                 if alive:
-                    await asyncio.wait(alive, timeout=_CLEANUP_S)
+                    limit_s = GRACE_S if self.timeouts.has_expired else _CLEANUP_S
+                    await asyncio.wait(alive, timeout=limit_s)
             self._scope.close()
 
     def enter(self) -> None:
         """Makes this the current run of the calling task."""
         attempts = self._function._settings.attempts
         running.set(build(Running, (self._scope, None, self.task.failures + 1, attempts)))
+
+    def _may_meet_timed_out_code(self, steps: Sequence[Step] | None = None) -> bool:
+        has_timeout = bool(self._function._settings.task_ms)
+        return self.timeouts.may_be_marked(has_timeout=has_timeout, steps=steps)
+
+    async def _after_timeout(self, ending: Ending) -> Ending:
+        await self.timeouts.wait_for_markers()
+        if ending.next is Next.CONTINUE and self.timeouts.forbids_work:
+            return _AFTER_TIMED_OUT_CODE  # The next round would have no step that tells of it.
+        return ending
 
     def _report(self, ending: Ending) -> Awaitable[None]:
         self.seat.leave()
@@ -227,7 +249,8 @@ class Attempt:
         if replay is None:
             work = with_middleware(partial(code, *arguments), is_async=function._is_async)
             begun = work() if function._is_async else self._host.run_blocking(work)
-            return limited(begun, settings.task_ms) if settings.task_ms else begun
+            ms = settings.task_ms
+            return limited(begun, ms, self.timeouts.expired) if ms else begun
         backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
         context = Context(replay, Rules(settings.attempts, backoff_ms))
         if function._is_async:
@@ -236,11 +259,14 @@ class Attempt:
 
     async def _drive(self) -> Ending:
         task, journal = self.task, self._journal
+        steps: Sequence[Step] = ()
         if task.step_count:
             if journal.marks.pages:
                 journal.marks.restore(await self._notes())
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
-            self._journal.load(await insist(read))
+            journal.load(steps := await insist(read))
+        if self._may_meet_timed_out_code(steps) and await self.timeouts.is_marked():
+            return _AFTER_TIMED_OUT_CODE
         replay = self._replay = self._scope.replay = Replay(
             self._host, task, self._journal, self.seat, self._function._policy
         )
@@ -319,11 +345,13 @@ class Attempt:
         if not limit_ms:
             return await replay.drive(self._play(replay))
         late = Ending(Next.AGAIN, describe(overdue(limit_ms)))
-        timer = asyncio.get_running_loop().call_later(limit_ms / 1000, replay.end, late)
-        try:
+
+        def interrupt() -> list[Pending]:
+            replay.end(late)
+            return [task for task, branch in replay.tree.branches.items() if branch.uses_context]
+
+        with TimeLimit(limit_ms, interrupt, self.timeouts.expired):
             return await replay.drive(self._play(replay))
-        finally:
-            timer.cancel()
 
     async def _play(self, replay: Replay) -> None:
         try:

@@ -49,6 +49,8 @@ class _ReadOnly(Gateway):
 class _Idle(Host):
     """Like a worker that stops, it replays what is stored and begins nothing."""
 
+    uses_markers = False
+
     def __init__(self, gateway: Gateway) -> None:
         super().__init__(gateway, b"check", _AT_ONCE)
         self.stopping = True

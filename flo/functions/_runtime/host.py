@@ -2,8 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextvars import copy_context
 from functools import partial
 from inspect import CO_COROUTINE, isawaitable, iscoroutinefunction
 from types import FunctionType
@@ -13,6 +11,9 @@ from flo._util.concurrency_limit import Slots
 from flo.functions._runtime.blocked import Blocks
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.scope import NOT_ENTERED
+from flo.functions._runtime.threads import ThreadCall, Threads
+from flo.functions._runtime.time_limits import current_limit
+from flo.functions._runtime.timed_out import TimedOutCalls
 from flo.functions._runtime.unread_checks import UnreadChecks
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal
@@ -24,6 +25,9 @@ _THREADS_SPARE = 256
 
 class Host:
     """A worker, as its tasks see it."""
+
+    uses_markers = True
+    """Whether it writes and reads the markers of timed-out code."""
 
     def __init__(self, gateway: Gateway, worker: bytes, concurrency: int) -> None:
         self.gateway = gateway
@@ -38,9 +42,8 @@ class Host:
         self.blocks = Blocks()
         self.unread_checks = UnreadChecks()
         self.freed = asyncio.Event()
-        self._threads = ThreadPoolExecutor(
-            _THREADS_PER_SEAT * concurrency + _THREADS_SPARE, "flo function"
-        )
+        self.timed_out = TimedOutCalls()
+        self._threads = Threads(_THREADS_PER_SEAT * concurrency + _THREADS_SPARE)
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         """Tries a step once; `flo.testing` replaces steps by name."""
@@ -57,10 +60,14 @@ class Host:
         return await result if isawaitable(result) else result
 
     def in_thread(self, work: Callable[[], object]) -> asyncio.Future[object]:
-        return asyncio.wrap_future(self._threads.submit(copy_context().run, _guarded, work))
+        call = ThreadCall(work)
+        self._threads.submit(call)
+        if (limit := current_limit.get()) is not None:
+            limit.cover(call)
+        return call.future
 
     def close(self) -> None:
-        self._threads.shutdown(wait=False, cancel_futures=True)
+        self._threads.close()
 
 
 def _is_async(work: Callable[[], object]) -> TypeGuard[Callable[[], Awaitable[object]]]:
@@ -69,14 +76,6 @@ def _is_async(work: Callable[[], object]) -> TypeGuard[Callable[[], Awaitable[ob
     if type(code) is FunctionType and code.__code__.co_flags & CO_COROUTINE:
         return True
     return iscoroutinefunction(work)
-
-
-def _guarded(work: Callable[[], object]) -> object:
-    try:
-        return work()
-    except StopIteration as error:
-        # A future refuses this error, and would never end.
-        raise RuntimeError("the function raised StopIteration") from error
 
 
 class Seat:

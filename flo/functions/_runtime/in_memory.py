@@ -112,6 +112,8 @@ def _stand_in(given: object) -> Callable[..., object]:
 
 
 class _Host(Host):
+    uses_markers = False
+
     def __init__(self, gateway: Gateway, replaced: Mapping[str, object]) -> None:
         super().__init__(gateway, b"test", WAITS_MAX)
         self._replaced = replaced

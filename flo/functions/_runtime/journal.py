@@ -11,6 +11,7 @@ from flo.functions._editions import Policy
 from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.progress import Progress
+from flo.functions._runtime.timed_out import Timeouts
 from flo.functions._store.step_ids import (
     ACCEPTED,
     COMPENSATE,
@@ -28,6 +29,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import decode_listen, encode_listen
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.run_memos import join_memo, split_memo
+from flo.wire.messages.run_rules import Rules
 from flo.wire.messages.run_sagas import COMPENSATES, decode_stop
 from flo.wire.run_terms import (
     BLOCKED,
@@ -52,6 +54,7 @@ _OPEN, _DONE = StepStatus.OPEN.value, StepStatus.DONE.value
 _WAITS = (StepKind.SLEEP.value, StepKind.RECEIVE.value)
 _LEAVES_WAITS = (Next.GO_ON, Next.WAIT, Next.RELEASE, Next.AGAIN)
 _FIRST_POLICY = Policy()
+_NO_RULES = Rules()
 
 
 class Ending(NamedTuple):
@@ -133,11 +136,15 @@ class Journal:
         "rollback",
         "stop",
         "stored",
+        "timeouts",
         "undos",
     )
 
-    def __init__(self, host: Host, task: wire.Task, policy: Policy = _FIRST_POLICY) -> None:
+    def __init__(
+        self, host: Host, task: wire.Task, policy: Policy = _FIRST_POLICY, rules: Rules = _NO_RULES
+    ) -> None:
         self._host = host
+        self.timeouts = Timeouts(host, task, rules if policy.waits_for_timed_out else None)
         marks, self.memo = split_memo(task.memo)
         """`memo` is the part that is not marks, as the cluster has it."""
         self._task = task._replace(memo=self.memo) if marks else task

@@ -31,6 +31,7 @@ _LISTED_WITHIN_S = 10.0
 time, if a partition does not answer."""
 _UNLISTED_S = 1.0
 """How long its takes wait for that."""
+_HUNG_POLL_S = 0.25
 _SEATLESS_MAX = 1000
 """Tasks that report, or wait without being able to sleep."""
 
@@ -57,7 +58,7 @@ class Crew:
         self._runners = [Runner(host, each) for each in app.projections.values()]
         self._presence = Presence(host, app, metadata)
         self._loop = asyncio.get_running_loop()
-        self._working: set[asyncio.Task[None]] = set()
+        self._working: dict[asyncio.Task[None], Attempt] = {}
         self._leases: dict[int, LeaseKeeper] = {}
         """By partition."""
         self._takers: list[asyncio.Task[None]] = []
@@ -70,8 +71,8 @@ class Crew:
         self._spawn(self._takers, self._open())
         try:
             await self._stopped.wait()
-            if self._working:
-                await asyncio.wait(self._working)
+            while healthy := self._healthy():
+                await asyncio.wait(healthy, timeout=_HUNG_POLL_S)
             for runner in self._runners:
                 await runner.calm.wait()
         finally:
@@ -87,6 +88,10 @@ class Crew:
 
     def is_handler(self, task: "asyncio.Task[object] | None") -> bool:
         return _serving.get() is self
+
+    def _healthy(self) -> list[asyncio.Task[None]]:
+        """The tasks that do not hang in timed-out code."""
+        return [task for task, attempt in self._working.items() if not attempt.timeouts.is_hung]
 
     def _stop_taking(self) -> None:
         for taker in self._takers:
@@ -192,13 +197,13 @@ class Crew:
         attempt = Attempt(self._host, self._functions[task.function], task)
         leases = self._leases[partition]
         working = self._loop.create_task(self._serve(leases, attempt, patience_s))
-        self._working.add(working)
+        self._working[working] = attempt
         leases.hold(task, attempt, working)
         working.add_done_callback(partial(self._forget, leases, attempt))
         return working
 
     def _forget(self, leases: LeaseKeeper, attempt: Attempt, working: asyncio.Task[None]) -> None:
-        self._working.remove(working)
+        del self._working[working]
         leases.forget(attempt.task)
         attempt.seat.leave()
 
@@ -215,10 +220,15 @@ class Crew:
             await insist(partial(leases.release, [lease_of(attempt.task)]))
 
     async def _leave(self) -> None:
-        """Tasks are left only if the worker was cancelled; others get their runs at once."""
-        left = {keeper: keeper.leases for keeper in self._leases.values()}
-        tasks = [*self._takers, *self._keepers, *self._working]
-        for task in tasks:
+        """Healthy tasks are left only if the worker was cancelled; others get their runs at once.
+        The lease of a hung task expires, so that its attempt counts."""
+        tasks = [*self._takers, *self._keepers, *self._healthy()]
+        hung = {lease_of(each.task) for each in self._working.values() if each.timeouts.is_hung}
+        left = {
+            keeper: [lease for lease in keeper.leases if lease not in hung]
+            for keeper in self._leases.values()
+        }
+        for task in {*tasks, *self._working}:
             task.cancel()
         try:
             await asyncio.wait(tasks)

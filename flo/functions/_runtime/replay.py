@@ -253,7 +253,7 @@ class Replay:
             return False
         if self.journal.needs_guard:
             return False
-        return self._seat.is_taken and not (self.host.stopping or self._is_paused or self.failure)
+        return self._seat.is_taken and not (self._is_leaving or self.failure)
 
     def may_see(self, entry: Entry) -> bool:
         """Whether `until` would return at once."""
@@ -411,7 +411,7 @@ class Replay:
 
     @property
     def _is_leaving(self) -> bool:
-        return self.host.stopping or self._is_paused
+        return self.host.stopping or self._is_paused or self.journal.timeouts.forbids_work
 
     async def _calm(self) -> Activity:
         """Lets the branches run until each of them waits."""

@@ -16,6 +16,7 @@ from flo.functions._runtime.journal import Entry
 from flo.functions._runtime.marking import mark_of_values
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.scope import Running, running
+from flo.functions._runtime.time_limits import limited
 from flo.functions._store.event_records import Event, data_of
 from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_marks import Mark
@@ -90,21 +91,6 @@ def is_permanent(error: BaseException) -> bool:
     return isinstance(error, _PERMANENT)
 
 
-async def limited(work: Awaitable[_T], ms: int) -> _T:
-    limit = asyncio.timeout(ms / 1000)
-    try:
-        async with limit:
-            return await work
-    except TimeoutError:
-        if limit.expired():
-            raise overdue(ms) from None
-        raise
-
-
-def overdue(ms: int) -> TimeoutError:
-    return TimeoutError(f"it took longer than its timeout of {ms / 1000:g} s")
-
-
 async def step(
     replay: Replay, place: Place, work: Callable[[], object], codec: Codec[_T], rules: Rules
 ) -> _T:
@@ -157,7 +143,9 @@ async def _try(
     running.set(outer and build(Running, (outer.scope, name, tries, rules.attempts)))
     try:
         begun = replay.host.run_step(name, work)
-        result = await (begun if rules.timeout_ms is None else limited(begun, rules.timeout_ms))
+        if rules.timeout_ms is not None:
+            begun = limited(begun, rules.timeout_ms, replay.journal.timeouts.expired)
+        result = await begun
     except FAILURES as error:
         if is_interruption(error):
             raise

@@ -1,0 +1,105 @@
+"""The time limit of an attempt or a step, and the code that still runs when it expires."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from contextvars import ContextVar
+from math import inf
+from time import monotonic
+from typing import Any, Self, TypeAlias, TypeVar
+
+from flo.functions._runtime.threads import ThreadCall
+
+Pending: TypeAlias = asyncio.Future[Any]
+"""Done when a piece of a program's code has returned."""
+
+_T = TypeVar("_T")
+_TOO_LONG = "it took longer than its timeout of "
+TIMEOUT_ERROR = f"TimeoutError: {_TOO_LONG}".encode()
+"""Begins the stored error of a step that has timed out."""
+
+current_limit: ContextVar["TimeLimit | None"] = ContextVar("flo time limit", default=None)
+
+
+class TimeLimit:
+    """Covers the calls in threads that begin inside its `with` block, also after the block is left.
+
+    On expiry inside the block, `interrupt` ends the work and returns its asynchronous parts.
+    `on_expiry` gets those and the calls that have not returned.
+    """
+
+    __slots__ = ("_calls", "_deadline", "_interrupt", "_on_expiry", "_outer", "_timer")
+
+    def __init__(
+        self,
+        ms: int,
+        interrupt: Callable[[], Iterable[Pending]],
+        on_expiry: Callable[[Collection[Pending]], None],
+    ) -> None:
+        self._outer = outer = current_limit.get()
+        self._deadline: float = min(monotonic() + ms / 1000, outer._deadline if outer else inf)
+        self._interrupt: Callable[[], Iterable[Pending]] | None = interrupt
+        self._on_expiry = on_expiry
+        self._calls: set[Pending] = set()
+        self._timer = asyncio.get_running_loop().call_later(ms / 1000, self._expire)
+
+    def __enter__(self) -> Self:
+        current_limit.set(self)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        current_limit.set(self._outer)
+        self._interrupt = None
+        self._end_if_idle()
+
+    def cover(self, call: ThreadCall) -> None:
+        call.deadline = self._deadline
+        call.ended = ended = asyncio.get_running_loop().create_future()
+        limit: TimeLimit | None = self
+        while limit is not None:
+            limit._calls.add(ended)
+            ended.add_done_callback(limit._remove)
+            limit = limit._outer
+
+    def _remove(self, ended: Pending) -> None:
+        self._calls.remove(ended)
+        self._end_if_idle()
+
+    def _end_if_idle(self) -> None:
+        if self._interrupt is None and not self._calls:
+            self._timer.cancel()
+
+    def _expire(self) -> None:
+        self._timer.cancel()  # The timer refers to this object until then.
+        self._on_expiry([*self._calls, *(self._interrupt() if self._interrupt else ())])
+
+
+class Unwinding(asyncio.Future[None]):
+    """Stands for timed-out code that a task awaits directly: the task cannot go on without it."""
+
+
+async def limited(
+    work: Awaitable[_T], ms: int, on_expiry: Callable[[Collection[Pending]], None]
+) -> _T:
+    """Cancels the work after `ms`, and raises TimeoutError when it has given way."""
+    timeout, unwinding = asyncio.timeout(None), list[Unwinding]()
+
+    def interrupt() -> list[Unwinding]:
+        timeout.reschedule(0)
+        unwinding.append(Unwinding())
+        return unwinding
+
+    try:
+        async with timeout:
+            with TimeLimit(ms, interrupt, on_expiry):
+                return await work
+    except TimeoutError:
+        if timeout.expired():
+            raise overdue(ms) from None
+        raise
+    finally:
+        for each in unwinding:
+            each.set_result(None)
+
+
+def overdue(ms: int) -> TimeoutError:
+    return TimeoutError(f"{_TOO_LONG}{ms / 1000:g} s")

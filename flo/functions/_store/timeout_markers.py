@@ -1,0 +1,46 @@
+"""The system keys that tell all workers where timed-out code still runs.
+
+A marker is `timed-out/<scope>/<random>` in the run's partition, and has a time to live. It has no
+home, so exports leave it out.
+"""
+
+import json
+from hashlib import blake2b
+from os import urandom
+
+from flo.functions._store import system_keys
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages.engine import SystemChange, SystemRead, SystemRows
+from flo.wire.messages.engine_terms import value_at
+from flo.wire.messages.run import Task
+from flo.wire.messages.run_rules import Rules
+
+
+def scope_of(task: Task, rules: Rules) -> bytes:
+    """The prefix of the markers of a run, or with a limit of concurrency, of the run's key."""
+    name = b"%b\0%b" % (task.function, _key_of(task, rules)) if rules.concurrency else task.run
+    return b"timed-out/%b/" % blake2b(name, digest_size=16).hexdigest().encode()
+
+
+def _key_of(task: Task, rules: Rules) -> bytes:
+    try:
+        return (rules.key and value_at(json.loads(task.input), rules.key)) or b""
+    except (ValueError, RecursionError):
+        return b""
+
+
+def new_marker(scope: bytes) -> bytes:
+    return scope + urandom(8).hex().encode()
+
+
+async def put(gateway: Gateway, slot: int, marker: bytes, ttl_ms: int) -> None:
+    await system_keys.commit(gateway, slot, {}, (SystemChange(marker, b"", ttl_ms),))
+
+
+async def delete(gateway: Gateway, slot: int, marker: bytes) -> None:
+    await system_keys.commit(gateway, slot, {}, (SystemChange(marker, None),))
+
+
+async def exist(gateway: Gateway, slot: int, scope: bytes) -> bool:
+    page: SystemRows = await gateway.ask(SystemRead(gateway.namespace, slot, scope), slot)
+    return bool(page.rows)
