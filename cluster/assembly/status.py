@@ -146,7 +146,7 @@ class NodeDescription:
                     if self._reports.of(member.node_id) is not None
                 ],
                 "releases_differ_s": self._reports.releases_differ_s(self._version),
-                "findings": [each._asdict() for each in self.findings],
+                "findings": [each.document() for each in self.findings],
                 "vitals": vitals.document(),
                 "last_backup": vitals.last_backup(),
             }

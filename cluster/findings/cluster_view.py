@@ -173,6 +173,19 @@ class Restarting(NamedTuple):
     starts: int = 0
 
 
+class Affected(NamedTuple):
+    """A function, queue, group or projection that a finding is about."""
+
+    code: str = ""
+    namespace: str = ""
+    name: str = ""
+    group: str = ""
+    """Set for a group; `name` is then its stream."""
+    amount: int = 0
+    """Runs or dead letters."""
+    detail: str = ""
+
+
 class Vitals(NamedTuple):
     """What a node has noticed of itself. With the defaults, nothing is wrong."""
 
@@ -255,6 +268,8 @@ class Vitals(NamedTuple):
     """Blocked runs in the partitions that it leads."""
     blocked_names: str = ""
     """Those of their functions."""
+    affected: tuple[Affected, ...] = ()
+    """The worst cases in the partitions that it leads."""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""
@@ -273,6 +288,7 @@ class Vitals(NamedTuple):
             "busy": [each._asdict() for each in self.busy],
             "stalled": [each._asdict() for each in self.stalled],
             "restarting": [each._asdict() for each in self.restarting],
+            "affected": [each._asdict() for each in self.affected],
         }
 
 
@@ -328,10 +344,15 @@ def vitals_of(document: object) -> Vitals:
     told["restarting"] = tuple(
         Restarting(**_fields(each, Restarting())) for each in _items(told, "restarting")
     )
+    told["affected"] = tuple(
+        Affected(**_fields(each, Affected())) for each in _items(told, "affected")
+    )
     return Vitals(**told)
 
 
-def _fields(document: object, defaults: "Vitals | Busy | Stalled | Restarting") -> dict[str, Any]:
+def _fields(
+    document: object, defaults: "Vitals | Busy | Stalled | Restarting | Affected"
+) -> dict[str, Any]:
     """The members of `document` that have the name and the type of a field."""
     if not isinstance(document, dict):
         return {}

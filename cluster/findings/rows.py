@@ -25,10 +25,19 @@ class Finding(NamedTuple):
     """What helps: a command where there is one."""
     nodes: tuple[int, ...] = ()
     partitions: tuple[int, ...] = ()
+    names: tuple[tuple[str, str], ...] = ()
+    """What it is about, by field: the namespace, and a function, queue, group or projection."""
 
     @property
     def is_problem(self) -> bool:
         return self.severity != "advisory"
+
+    def document(self) -> dict[str, object]:
+        """For the status document, the log and the command line."""
+        fields: dict[str, object] = dict(self._asdict())
+        del fields["names"]
+        fields.update(dict(self.names))
+        return fields
 
 
 class Trouble(NamedTuple):
@@ -38,6 +47,7 @@ class Trouble(NamedTuple):
     advice: str
     nodes: tuple[int, ...] = ()
     partitions: tuple[int, ...] = ()
+    names: tuple[tuple[str, str], ...] = ()
 
 
 class Row(NamedTuple):
@@ -53,6 +63,8 @@ class Row(NamedTuple):
     """Whether its alert wakes somebody."""
     is_lasting: bool = False
     """Whether it never passes by itself, so that the log need not wait."""
+    is_logged: bool = True
+    """False for the troubles of applications, which their workers log."""
 
     def find(self, known: Known) -> list[Finding]:
         return [Finding(self.code, self.severity, *each) for each in self.look(known)]

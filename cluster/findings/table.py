@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
+from cluster.findings import applications
 from cluster.findings.access import (
     ENDING_DAYS,
     ended,
@@ -291,6 +292,48 @@ TABLE: tuple[Row, ...] = (
         unusable,
         "correct the file that the finding names, before the node is restarted",
         is_lasting=True,
+    ),
+    Row(
+        applications.FAILING,
+        "advisory",
+        "a function has failed or timed-out runs, the latest within"
+        f" {applications.FAILING_HOURS} hours",
+        applications.failing,
+        applications.RETRY_RUNS,
+        is_logged=False,
+    ),
+    Row(
+        applications.UNSERVED_RUNS,
+        "advisory",
+        "ready runs have waited for a minute, and no live worker has their function, version and"
+        " labels",
+        applications.unserved_runs,
+        applications.START_WORKER,
+        is_logged=False,
+    ),
+    Row(
+        applications.DEAD_MESSAGES,
+        "advisory",
+        "a queue has dead letters",
+        applications.dead_messages,
+        applications.REQUEUE_MESSAGES,
+        is_logged=False,
+    ),
+    Row(
+        applications.DEAD_RECORDS,
+        "advisory",
+        "a consumer group has dead letters",
+        applications.dead_records,
+        applications.REQUEUE_RECORDS,
+        is_logged=False,
+    ),
+    Row(
+        applications.STOPPED_PROJECTION,
+        "advisory",
+        "a projection fails at an event, or has had no worker for a minute",
+        applications.stopped_projections,
+        applications.RUN_PROJECTION,
+        is_logged=False,
     ),
     Row(
         "runs_blocked",

@@ -32,6 +32,7 @@ _LASTS_S: dict[Severity, float] = {"critical": 3.0, "warning": 10.0, "advisory":
 then."""
 _LASTING = frozenset(row.code for row in TABLE if row.is_lasting)
 """These are said as soon as critical ones, also while the cluster is being founded."""
+_UNLOGGED = frozenset(row.code for row in TABLE if not row.is_logged)
 _OVER_S = 3.0
 """How long it must be right again."""
 _WAIT_EVERY_S = 30.0
@@ -265,7 +266,7 @@ class Chronicle:
 
     def _tell_findings(self, found: Iterable[Finding], now: float) -> None:
         """Logs each finding when it has lasted for a while, and when it is over."""
-        present = {(each.code, each.nodes): each for each in found}
+        present = {(each.code, each.nodes): each for each in found if each.code not in _UNLOGGED}
         self._since = {key: self._since.get(key, now) for key in present}
         for key, finding in present.items():
             lasts_s = _LASTS_S["critical" if finding.code in _LASTING else finding.severity]
@@ -291,7 +292,7 @@ class Chronicle:
 
 def _extra(finding: Finding, *, solved: bool) -> dict[str, object]:
     """Attributes of the log record; `fields` become members of a line of JSON."""
-    return {"finding": finding.code, "fields": {**finding._asdict(), "solved": solved}}
+    return {"finding": finding.code, "fields": {**finding.document(), "solved": solved}}
 
 
 def _is_worse(old: Finding, present: Iterable[Finding]) -> bool:

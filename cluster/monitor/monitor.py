@@ -16,6 +16,7 @@ from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
 from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch, RestartWatch
 from cluster.monitor.survey import Survey, Surveyor
+from cluster.monitor.work import WorkWatch
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import Vitals
@@ -61,6 +62,7 @@ class Monitor:
         self._disk = DiskWatch(sources)
         self._distance = DistanceWatch(sources.parts.timing)
         self._functions = FunctionWatch(sources)
+        self._work = WorkWatch(sources)
         self._access = AccessWatch(sources)
         self._level = LevelWatch(sources)
         self._copies = CopyWatch(sources)
@@ -89,6 +91,8 @@ class Monitor:
             # By an older report, a replica that has got its vote would seem to be lost.
             self._told_version = self._sources.topology.version
             self._sources.reports.tell_soon()
+        if not self._is_closed():
+            self._work.tick(now)
         if now < self._next_look:
             return
         self._next_look = now + LOOK_EVERY_S
@@ -106,6 +110,7 @@ class Monitor:
             busy=self._busy.look(now),
             stalled=self._copies.look(now),
             restarting=self._restarts.look(now),
+            affected=self._work.affected,
         )
         describe.traffic = traffic_of(self._parts.router.admission.counts, now - self._started_at)
         self._hear_others(now)

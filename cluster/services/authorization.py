@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     from cluster.gate.ask import Ask
     from cluster.gate.callers import Caller
+    from cluster.gate.grants import Grant
     from cluster.primitives.operation import Answer, DoneCallback
 
 _WITHHELD: Final = "a key for all namespaces is told why"
@@ -41,7 +42,7 @@ class Confinement:
             done(answer)
             return None
         if type(ask.body) is ClusterStatusRequest and caller.grant.everywhere < READ:
-            return partial(_tell_status, done)
+            return partial(_tell_status, done, caller.grant)
         return done
 
     def _answer_about_session(self, ask: Ask, caller: Caller) -> Answer | None:
@@ -56,14 +57,15 @@ class Confinement:
         return None
 
 
-def _tell_status(done: DoneCallback, answer: Answer) -> None:
+def _tell_status(done: DoneCallback, grant: Grant, answer: Answer) -> None:
     if isinstance(answer, ClusterStatus):
-        answer = ClusterStatus(without_names(answer.document))
+        answer = ClusterStatus(without_names(answer.document, grant))
     done(answer)
 
 
-def without_names(document: bytes) -> bytes:
-    """A status document without the texts that may name what a namespace holds."""
+def without_names(document: bytes, grant: Grant | None = None) -> bytes:
+    """A status document without the texts that may name what a namespace holds. Findings about
+    one namespace stay if the grant may read it."""
     status: dict[str, Any] = json.loads(document)
     for node in (status, *status.get("reports", ())):
         for busy in node.get("vitals", {}).get("busy", ()):
@@ -71,11 +73,27 @@ def without_names(document: bytes) -> bytes:
         for field in ("unserved_names", "contested_names", "blocked_names"):
             if field in node.get("vitals", ()):
                 node["vitals"][field] = ""
+        if "affected" in node.get("vitals", ()):
+            node["vitals"]["affected"] = _readable(node["vitals"]["affected"], grant)
         for row in node.get("rows", ()):
             at = node["columns"].index("broken")
             row[at] = row[at] and _WITHHELD
     for replica in status["partitions"]:
         replica["broken"] = replica["broken"] and _WITHHELD
+    if "findings" in status:
+        status["findings"] = _readable(status["findings"], grant)
     for finding in status.get("findings", ()):
         finding["sentence"] = _CAUSE.sub(_WITHHELD, _NAMES.sub("", finding["sentence"]))
     return json.dumps(status).encode()
+
+
+def _readable(entries: list[Any], grant: Grant | None) -> list[Any]:
+    kept: list[Any] = []
+    for each in entries:
+        namespace: str | None = each.get("namespace")
+        # With an escape, the text could be the name of another namespace.
+        if namespace is None or (
+            grant is not None and "\\" not in namespace and grant.allows(READ, namespace.encode())
+        ):
+            kept.append(each)
+    return kept

@@ -272,6 +272,51 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node cannot use the changed files of its certificate"
           description: "Run `flo doctor`. To do: correct the file that the finding names, before the node is restarted."
+      - alert: FloFunctionFailing
+        expr: max by (job, code) (flo_findings{code="function_failing"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a function has failed or timed-out runs, the latest within 24 hours"
+          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state failed --state timed_out -n NAMESPACE` lists the runs; fix the cause, then retry them with `flo run retry RUN -n NAMESPACE`."
+      - alert: FloRunsUnserved
+        expr: max by (job, code) (flo_findings{code="runs_unserved"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: ready runs have waited for a minute, and no live worker has their function, version and labels"
+          description: "Run `flo doctor`. To do: start a worker that has the function, with the version and labels that the runs need; `flo worker ls -n NAMESPACE` lists the workers, and `flo run ls FUNCTION --state ready -n NAMESPACE` the runs."
+      - alert: FloQueueDeadLetters
+        expr: max by (job, code) (flo_findings{code="queue_dead_letters"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a queue has dead letters"
+          description: "Run `flo doctor`. To do: `flo queue dlq list QUEUE -n NAMESPACE` lists them; fix the cause, then run `flo queue dlq requeue QUEUE --all -n NAMESPACE`, or delete them with `flo queue dlq purge QUEUE -n NAMESPACE`."
+      - alert: FloGroupDeadLetters
+        expr: max by (job, code) (flo_findings{code="group_dead_letters"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a consumer group has dead letters"
+          description: "Run `flo doctor`. To do: `flo stream group dlq list STREAM GROUP -n NAMESPACE` lists them; fix the cause, then run `flo stream group dlq requeue STREAM GROUP --all -n NAMESPACE`, or forget them with `flo stream group dlq purge STREAM GROUP -n NAMESPACE`."
+      - alert: FloProjectionStopped
+        expr: max by (job, code) (flo_findings{code="projection_stopped"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a projection fails at an event, or has had no worker for a minute"
+          description: "Run `flo doctor`. To do: `flo projection ls -n NAMESPACE` shows what stops it; start a worker whose code can apply its next event, or remove it with `flo projection delete PROJECTION -n NAMESPACE`."
       - alert: FloRunsBlocked
         expr: max by (job, code) (flo_findings{code="runs_blocked"}) > 0
         for: 5m

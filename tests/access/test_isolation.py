@@ -7,7 +7,7 @@ import pytest
 import pytest_asyncio
 
 from cluster.engine.followers_streams import StreamFollower
-from cluster.findings.cluster_view import Busy, Known, Node, Partition, Replica, Vitals
+from cluster.findings.cluster_view import Affected, Busy, Known, Node, Partition, Replica, Vitals
 from cluster.findings.table import find
 from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
@@ -240,7 +240,7 @@ async def test_the_status_names_nothing_of_other_namespaces(nodes, a, everywhere
     partitions = [Partition(0, 1, (Replica(1, broken="the key payroll is damaged"),))]
     findings = find(Known([Node(1, vitals=vitals)], partitions))
     status = json.loads((await a.do(kv.ClusterStatusRequest())).document)
-    status["findings"] = [each._asdict() for each in findings]
+    status["findings"] = [each.document() for each in findings]
     status["vitals"] = vitals.document()
     status["partitions"][0]["broken"] = "payroll"
     status["reports"] = [{"columns": ["broken"], "rows": [["payroll"]], "vitals": status["vitals"]}]
@@ -256,6 +256,33 @@ async def test_the_status_names_nothing_of_other_namespaces(nodes, a, everywhere
     assert len(json.loads(told[1].document)["findings"]) == len(findings)
     assert is_denied(await a.ask(kv.ClusterStatusRequest(0, digest=True)))
     await everywhere.do(kv.ClusterStatusRequest(0, digest=True))
+
+
+async def test_findings_about_a_namespace_are_told_to_the_keys_that_may_read_it(nodes, a):
+    affected = [
+        Affected("function_failing", A.decode(), "charge", amount=1),
+        Affected("group_dead_letters", B.decode(), "payroll", "payroll", 1),
+    ]
+    vitals = Vitals(affected=tuple(affected))
+    status = json.loads((await a.do(kv.ClusterStatusRequest())).document)
+    status["findings"] = [each.document() for each in find(Known([Node(1, vitals=vitals)], []))]
+    status["vitals"] = vitals.document()
+    status["reports"] = [{"vitals": status["vitals"]}]
+    told = []
+    for name in ("all", "reader"):
+        caller = nodes.gate().enter("flo", Origin("127.0.0.1"))
+        caller.present(nodes.keys[name].encode())
+        ask = Ask(kv.ClusterStatusRequest(), None, Asker())
+        done = Confinement(lambda: 10).admit(ask, caller, told.append)
+        done(kv.ClusterStatus(json.dumps(status).encode()))
+        caller.leave()
+    assert json.loads(told[0].document) == json.loads(json.dumps(status))
+    assert b"payroll" not in told[1].document
+    assert B not in told[1].document
+    confined = json.loads(told[1].document)
+    assert [each["function"] for each in confined["findings"]] == ["charge"]
+    for node in (confined, *confined["reports"]):
+        assert node["vitals"]["affected"] == [affected[0]._asdict()]
 
 
 # --- the engine ---

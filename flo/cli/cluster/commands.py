@@ -134,7 +134,7 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
         "upgrade": overview.pending_upgrade(views),
         "last_backup": overview.newest_cut(views).last_backup(),
         "problems": [each.sentence for each in found if each.is_problem],
-        "findings": [each._asdict() for each in found],
+        "findings": [each.document() for each in found],
     }
 
 

@@ -31,9 +31,10 @@ No node answered at {host}, so nothing is known of the cluster.
 
 @click.command("doctor")
 @click.option("--json", "as_json", is_flag=True, help="The same as --format json.")
+@click.option("--strict", is_flag=True, help="Exit with 1 also for advisory findings.")
 @global_options
 @pass_settings
-def doctor_command(settings: Settings, *, as_json: bool) -> None:
+def doctor_command(settings: Settings, *, as_json: bool, strict: bool) -> None:
     """Report problems of the cluster, each with a remedy.
 
     Asks every node that can be reached; one is enough. Critical findings come first: they make
@@ -41,7 +42,9 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
     replicas are shown as notes, not as findings.
 
     The exit code is 0 without a finding, 1 with one, and 3 if no node answered or accepted the key.
-    Advisory findings change neither the exit code nor "healthy".
+    Advisory findings, such as failed runs and dead letters, never change "healthy", and change the
+    exit code only with `--strict`. In JSON, a finding about one function, queue, group or
+    projection also has "namespace", and "function", "queue", "stream" and "group", or "projection".
 
     \b
     JSON: {"cluster_id", "healthy",
@@ -67,7 +70,7 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
             output.print_json(_document(views, found))
         else:
             _print(views, found)
-        return EXIT_NO if any(each.is_problem for each in found) else EXIT_OK
+        return EXIT_NO if any(strict or each.is_problem for each in found) else EXIT_OK
 
     def advise(error: FloError) -> None:
         is_silence = output.exit_code(error) == EXIT_FAILED and error.code != "UNAUTHORIZED"
@@ -95,7 +98,7 @@ def _document(views: Views, found: "list[Finding]") -> Object:
             }
             for node in _node_ids(views)
         ],
-        "findings": [each._asdict() for each in found],
+        "findings": [each.document() for each in found],
         "upgrade": overview.pending_upgrade(views),
         "changes": overview.changes(views),
     }

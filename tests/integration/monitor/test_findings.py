@@ -5,10 +5,12 @@ import asyncio
 import errno
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import threading
 import time
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,7 +19,7 @@ import pytest
 from cluster.engine.host.inline import InlineEngine
 from cluster.findings import TABLE
 from cluster.services.authorization import without_names
-from flo import App, Context, FloError
+from flo import App, Context, FloClient, FloError, NackOptions, StreamGroupReadOptions
 from flo.wire.messages.run_ids import format_id
 from tests.access import test_findings as of_access
 from tests.integration.engine.loop_kit import Runs, inject
@@ -466,3 +468,183 @@ async def test_function_name_shared(one: Watched, monkeypatch: pytest.MonkeyPatc
             workers[1].stop()
         workers[0].stop()
         await working
+
+
+# --- the work of applications ---
+
+
+@pytest.fixture
+def soon(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.monitor.work.PASS_EVERY_S", 0.05)
+    monkeypatch.setattr("cluster.monitor.work_scan.UNSERVED_S", 0.1)
+
+
+@asynccontextmanager
+async def _serving(client: FloClient, app: App, **options):
+    async with client.new_worker(app, **options) as worker:
+        working = asyncio.create_task(worker.start())
+        try:
+            yield
+        finally:
+            worker.stop()
+            await working
+
+
+async def _follow(nodes: Watched, found: dict, verb: str) -> str:
+    """Runs the first command of the advice that has this word, and returns its output."""
+    commands = map(shlex.split, re.findall(r"`flo (.*?)`", found["advice"]))
+    ran = await nodes.flo(*next(each for each in commands if verb in each))
+    assert ran.exit_code == 0, ran.output
+    return ran.stdout
+
+
+def _charging(broken: list) -> App:
+    app = App("shop")
+
+    @app.function(attempts=1)
+    async def charge() -> None:
+        assert not broken
+
+    return app
+
+
+async def test_function_failing(three: Watched, soon: None) -> None:
+    app = _charging(broken := [True])
+    async with three.client(namespace="shop") as client, _serving(client, app):
+        runs = [await client.start(app.functions["charge"]) for _ in range(30)]
+        words = "function charge in namespace shop has 30 failed or timed-out runs"
+        async with three.finding("function_failing", words) as found:
+            assert (found["namespace"], found["function"]) == ("shop", "charge")
+            assert found["severity"] == "advisory"
+            assert (await three.flo("doctor", "--strict")).exit_code == 1
+            await three.ready()
+            assert (await _follow(three, found, "ls")).count("failed") == 30
+            broken.clear()
+            for run in runs:
+                await run.retry()
+
+
+async def test_a_function_is_failing_for_a_day_after_its_latest_failure(
+    one: Watched, soon: None
+) -> None:
+    await one.start(1)
+    app = _charging([True])
+    async with one.client() as client, _serving(client, app):
+        await client.start(app.functions["charge"])
+        async with one.finding("function_failing", "1 failed"):
+            one.clocks[1].skipped_s += 86_400
+            one.clocks[1].wall_ahead_s -= 86_400
+        await client.start(app.functions["charge"])
+        async with one.finding("function_failing", "2 failed"):
+            await one.order("action", "delete", "charge")
+
+
+async def test_runs_unserved(one: Watched, soon: None) -> None:
+    old, new = App("shop"), App("shop")
+    old.function(name="render")(lambda: None)
+    render = new.function(name="render", version=2)(lambda: None)
+    await one.start(1)
+    async with one.client() as client:
+        await client.start(render, labels={"gpu": True})
+
+        async def says(why: str) -> None:
+            async def is_said() -> bool:
+                return why in str(await one.findings("runs_unserved"))
+
+            await eventually(why, is_said)
+
+        async with one.finding("runs_unserved", "no live worker has the function") as found:
+            assert (found["namespace"], found["function"]) == ("default", "render")
+            assert "render" in await _follow(one, found, "run")
+            async with _serving(client, old, labels={"gpu": True}):
+                await says("no live worker has version 2 or later")
+                async with _serving(client, new):
+                    await says("no live worker of version 2 or later has the labels gpu=true")
+            async with _serving(client, new, labels={"gpu": True}):
+                await (await client.start(render, labels={"gpu": True})).result()
+
+
+async def test_runs_that_wait_for_a_busy_worker_are_no_finding(one: Watched, soon: None) -> None:
+    app, begun, ending = App(), asyncio.Event(), asyncio.Event()
+
+    @app.function
+    async def slow() -> None:
+        begun.set()
+        await ending.wait()
+
+    async def is_listed() -> bool:
+        return "slow" in (await one.flo("--format", "json", "worker", "ls")).stdout
+
+    await one.start(1)
+    async with one.client() as client, _serving(client, app, concurrency=1):
+        try:
+            await eventually("the worker is listed", is_listed)
+            for _ in range(40):
+                await client.start(slow)
+            await begun.wait()
+            unserved = await client.start(App().function(name="other")(lambda: None))
+            async with one.finding("runs_unserved", "function other"):
+                assert len(await one.findings("runs_unserved")) == 1
+                await unserved.cancel()
+        finally:
+            ending.set()
+
+
+async def test_queue_dead_letters(one: Watched, soon: None) -> None:
+    await one.start(1)
+    async with one.client(namespace="shop") as client:
+        await client.queue.enqueue("my mail", b"hello")
+        (message,) = (await client.queue.dequeue("my mail", 1)).messages
+        await client.queue.nack("my mail", [message.seq], NackOptions(to_dlq=True))
+        words = "queue my mail in namespace shop has 1 dead letter"
+        async with one.finding("queue_dead_letters", words) as found:
+            assert (found["namespace"], found["queue"]) == ("shop", "my mail")
+            assert "hello" in await _follow(one, found, "list")
+            await _follow(one, found, "requeue")
+
+
+async def test_group_dead_letters(one: Watched, soon: None) -> None:
+    await one.start(1)
+    async with one.client() as client:
+        for remedy in ("requeue", "purge", "trim"):
+            stream = f"to-{remedy}"
+            await client.stream.append(stream, b"hello")
+            await one.order("stream", "group", "create", stream, "audit", "--max-deliver", "1")
+            options = StreamGroupReadOptions(count=1)
+            (record,) = (await client.stream.group_read(stream, "audit", "me", options)).records
+            await client.stream.group_nack(stream, "audit", [record.id])
+            async with one.finding("group_dead_letters", "has 1 dead letter") as found:
+                assert (found["stream"], found["group"]) == (stream, "audit")
+                assert "hello" in await _follow(one, found, "list")
+                if remedy == "trim":
+                    await client.stream.append(stream, b"later")
+                    await one.order("stream", "trim", stream, "--maxlen", "1")
+                else:
+                    await _follow(one, found, remedy)
+
+
+async def test_projection_stopped(one: Watched, soon: None) -> None:
+    app, broken = App(), [True]
+
+    @app.projection(on="order.placed", initial=int, name="orders/day")
+    def count(total: int, event) -> int:
+        assert not broken
+        return total + 1
+
+    await one.start(1)
+    # Its system keys come first.
+    async with one.client(namespace="a") as client:
+        await client.emit("order.placed", {}, key="once")
+    async with one.client() as client:
+        async with _serving(client, app):
+            await client.emit("order.placed", {})
+            async with one.finding("projection_stopped", "its code fails at an event") as found:
+                assert (found["namespace"], found["projection"]) == ("default", "orders/day")
+                assert "AssertionError" in await _follow(one, found, "ls")
+                broken.clear()
+        async with one.finding("projection_stopped", "no worker has run it for a minute"):
+            await client.projections.pause(count)
+        await client.projections.resume(count)
+        async with one.finding("projection_stopped", "no worker has run it") as found:
+            assert "`flo projection delete orders/day -n default`" in found["advice"]
+            await client.projections.delete(count)

@@ -13,6 +13,7 @@ from cluster.control import document
 from cluster.control.progress import needed_zones
 from cluster.findings import TABLE, find, listed, moves
 from cluster.findings.cluster_view import (
+    Affected,
     Busy,
     Known,
     Node,
@@ -35,6 +36,11 @@ WELL = Known(NODES, [Partition(0, 1, THREE), Partition(1, 2, THREE)])
 def _nodes(**changes: object) -> Known:
     """A cluster whose node 3 differs."""
     return WELL._replace(nodes=(*NODES[:2], Node(3)._replace(**changes)))
+
+
+def _affected(*by_node: list[Affected]) -> Known:
+    told = [vitals_of(Vitals(affected=tuple(each)).document()) for each in by_node]
+    return WELL._replace(nodes=[Node(n, vitals=each) for n, each in enumerate(told, 1)])
 
 
 def _replica(**changes: object) -> Known:
@@ -281,6 +287,31 @@ CASES = [
         "distant_node",
         "node 3 is far from nodes 1 and 2: a round trip takes up to 150 ms",
     ),
+    (
+        _affected(*[[Affected("function_failing", "shop", "charge", amount=100)]] * 3),
+        "function_failing",
+        "function charge in namespace shop has 300 failed or timed-out runs",
+    ),
+    (
+        _affected([Affected("runs_unserved", "shop", "charge", amount=1, detail="why")]),
+        "runs_unserved",
+        "no worker can take 1 ready run of function charge in namespace shop: why",
+    ),
+    (
+        _affected([Affected("queue_dead_letters", "shop", "mail", amount=2)]),
+        "queue_dead_letters",
+        "queue mail in namespace shop has 2 dead letters",
+    ),
+    (
+        _affected([Affected("group_dead_letters", "shop", "orders", "audit", 1)]),
+        "group_dead_letters",
+        "group audit of stream orders in namespace shop has 1 dead letter",
+    ),
+    (
+        _affected([Affected("projection_stopped", "shop", "spent", amount=1, detail="why")]),
+        "projection_stopped",
+        "projection spent in namespace shop has stopped: why",
+    ),
     (_nodes(vitals=Vitals(blocked=2)), "runs_blocked", "no worker could replay 2 blocked runs"),
     (_nodes(vitals=Vitals(unserved=2)), "function_unserved", "no worker has served 2 functions"),
     (
@@ -314,6 +345,19 @@ def test_a_condition_is_found(known: Known, code: str, sentence: str) -> None:
 
 def test_every_row_has_a_case() -> None:
     assert {row.code for row in TABLE} == {code for _, code, _ in CASES}
+
+
+def test_the_ten_worst_cases_have_a_finding_each_and_the_others_share_one() -> None:
+    cases = [Affected("function_failing", "shop", f"job-{n}", amount=n) for n in range(1, 16)]
+    worst = [f"job-{n}" for n in range(15, 5, -1)]
+    found = [each.document() for each in find(_affected(cases[::2], cases[1::2]))]
+    assert [each.get("function") for each in found] == [*worst, None]
+    assert found[-1]["sentence"] == "more functions have failed runs"
+
+
+def test_advice_quotes_names_for_the_shell() -> None:
+    (found,) = find(_affected([Affected("group_dead_letters", "a b", "GROUP", "$(x)", 1)]))
+    assert found.advice.startswith("`flo stream group dlq list GROUP '$(x)' -n 'a b'`")
 
 
 def test_advice_names_only_commands_and_options_that_exist() -> None:

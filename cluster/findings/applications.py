@@ -1,0 +1,138 @@
+"""Findings that each name a function, queue, group or projection.
+
+Each node reports the worst cases in the partitions that it leads, and their amounts are added here.
+"""
+
+import re
+from collections.abc import Callable
+from shlex import quote
+from typing import Final
+
+from cluster.findings.cluster_view import Affected, Known
+from cluster.findings.rows import Trouble
+
+FAILING: Final = "function_failing"
+UNSERVED_RUNS: Final = "runs_unserved"
+DEAD_MESSAGES: Final = "queue_dead_letters"
+DEAD_RECORDS: Final = "group_dead_letters"
+STOPPED_PROJECTION: Final = "projection_stopped"
+
+FAILING_HOURS: Final = 24
+"""For how long after its latest failure a function counts as failing."""
+NAMED_MAX: Final = 10
+"""Findings of one code that have a name. One more stands for all others."""
+
+RETRY_RUNS: Final = (
+    "`flo run ls FUNCTION --state failed --state timed_out -n NAMESPACE` lists the runs; fix the"
+    " cause, then retry them with `flo run retry RUN -n NAMESPACE`"
+)
+START_WORKER: Final = (
+    "start a worker that has the function, with the version and labels that the runs need;"
+    " `flo worker ls -n NAMESPACE` lists the workers, and"
+    " `flo run ls FUNCTION --state ready -n NAMESPACE` the runs"
+)
+REQUEUE_MESSAGES: Final = (
+    "`flo queue dlq list QUEUE -n NAMESPACE` lists them; fix the cause, then run"
+    " `flo queue dlq requeue QUEUE --all -n NAMESPACE`, or delete them with"
+    " `flo queue dlq purge QUEUE -n NAMESPACE`"
+)
+REQUEUE_RECORDS: Final = (
+    "`flo stream group dlq list STREAM GROUP -n NAMESPACE` lists them; fix the cause, then run"
+    " `flo stream group dlq requeue STREAM GROUP --all -n NAMESPACE`, or forget them with"
+    " `flo stream group dlq purge STREAM GROUP -n NAMESPACE`"
+)
+RUN_PROJECTION: Final = (
+    "`flo projection ls -n NAMESPACE` shows what stops it; start a worker whose code can apply its"
+    " next event, or remove it with `flo projection delete PROJECTION -n NAMESPACE`"
+)
+_PLACEHOLDER: Final = re.compile(r"\b(NAMESPACE|FUNCTION|QUEUE|STREAM|GROUP|PROJECTION)\b")
+
+
+def failing(known: Known) -> list[Trouble]:
+    return _named(known, FAILING, _failed, RETRY_RUNS, "more functions have failed runs")
+
+
+def _failed(each: Affected) -> str:
+    runs = _counted(each.amount, "failed or timed-out run")
+    return f"function {each.name} in namespace {each.namespace} has {runs}"
+
+
+def unserved_runs(known: Known) -> list[Trouble]:
+    others = "more functions have runs that no worker can take"
+    return _named(known, UNSERVED_RUNS, _unserved, START_WORKER, others)
+
+
+def _unserved(each: Affected) -> str:
+    runs = _counted(each.amount, "ready run")
+    sentence = f"no worker can take {runs} of function {each.name} in namespace {each.namespace}"
+    return f"{sentence}: {each.detail}" if each.detail else sentence
+
+
+def dead_messages(known: Known) -> list[Trouble]:
+    return _named(
+        known, DEAD_MESSAGES, _in_queue, REQUEUE_MESSAGES, "more queues have dead letters"
+    )
+
+
+def _in_queue(each: Affected) -> str:
+    letters = _counted(each.amount, "dead letter")
+    return f"queue {each.name} in namespace {each.namespace} has {letters}"
+
+
+def dead_records(known: Known) -> list[Trouble]:
+    return _named(known, DEAD_RECORDS, _in_group, REQUEUE_RECORDS, "more groups have dead letters")
+
+
+def _in_group(each: Affected) -> str:
+    letters = _counted(each.amount, "dead letter")
+    return f"group {each.group} of stream {each.name} in namespace {each.namespace} has {letters}"
+
+
+def stopped_projections(known: Known) -> list[Trouble]:
+    others = "more projections have stopped"
+    return _named(known, STOPPED_PROJECTION, _stopped, RUN_PROJECTION, others)
+
+
+def _stopped(each: Affected) -> str:
+    return f"projection {each.name} in namespace {each.namespace} has stopped: {each.detail}"
+
+
+def _named(
+    known: Known, code: str, sentence: Callable[[Affected], str], advice: str, others: str
+) -> list[Trouble]:
+    summed: dict[tuple[str, str, str], Affected] = {}
+    for node in known.nodes:
+        for each in node.vitals.affected:
+            if each.code == code:
+                key = (each.namespace, each.name, each.group)
+                first = summed.get(key, each._replace(amount=0))
+                summed[key] = first._replace(amount=first.amount + each.amount)
+    worst = sorted(summed.values(), key=_worst_first)
+    found = [_trouble(each, sentence(each), advice) for each in worst[:NAMED_MAX]]
+    if len(worst) > NAMED_MAX:
+        found.append(Trouble(others, advice))
+    return found
+
+
+def _worst_first(each: Affected) -> tuple[int, str, str, str]:
+    return -each.amount, each.namespace, each.name, each.group
+
+
+def _trouble(each: Affected, sentence: str, advice: str) -> Trouble:
+    names = {"namespace": each.namespace}
+    if each.code == DEAD_RECORDS:
+        names["stream"], names["group"] = each.name, each.group
+    elif each.code == DEAD_MESSAGES:
+        names["queue"] = each.name
+    elif each.code == STOPPED_PROJECTION:
+        names["projection"] = each.name
+    else:
+        names["function"] = each.name
+    parts: list[str] = _PLACEHOLDER.split(advice)
+    for at in range(1, len(parts), 2):
+        parts[at] = quote(names[parts[at].lower()])
+    return Trouble(sentence, "".join(parts), (), (), tuple(names.items()))
+
+
+def _counted(amount: int, what: str) -> str:
+    return f"{amount} {what}" if amount == 1 else f"{amount} {what}s"

@@ -1,0 +1,135 @@
+"""Looks for failing functions, runs without a worker, dead letters and stopped projections in the
+partitions that a node leads.
+
+A pass works in short slices, one in each tick, and the pause after it grows with its cost.
+"""
+
+from functools import partial
+from time import monotonic, thread_time
+from typing import TYPE_CHECKING, Final
+
+from cluster.findings.applications import FAILING, FAILING_HOURS, UNSERVED_RUNS
+from cluster.monitor.offers import Offers, lack
+from cluster.monitor.work_scan import KINDS, WorkScan
+from cluster.services.relay import Relay
+
+if TYPE_CHECKING:
+    from cluster.findings.cluster_view import Affected
+    from cluster.monitor.records import Name
+    from cluster.monitor.sources import Sources
+    from cluster.monitor.work_scan import Need, Since
+
+PASS_EVERY_S = 5.0
+SLICE_S = 0.001
+_SHARE: Final = 100
+"""Passes begin at least so many times their processor time apart."""
+
+
+class WorkWatch:
+    def __init__(self, sources: "Sources") -> None:
+        self.affected: tuple[Affected, ...] = ()
+        """As of the last complete pass."""
+        self._partitions = sources.parts.partitions
+        self._clock = sources.clock
+        self._relay = Relay(
+            sources.parts.router.run, sources.topology.partition_count, sources.clock
+        )
+        self._scan: WorkScan | None = None
+        self._began = -PASS_EVERY_S
+        self._worked_s = 0.0
+        self._left: list[int] = []
+        """The partitions of this pass; the last one is read in `KINDS[_kind]`, behind `_after`."""
+        self._kind = 0
+        self._after = b""
+        self._index = 0
+        """The applied index of that partition when its turn began."""
+        self._quiet: dict[int, int] = {}
+        """By partition: an applied index at which it had nothing to report."""
+        self._offers: Offers | None = None
+        self._since: Since = {}
+        self._failures: dict[Name, tuple[int, float]] = {}
+        """The number of failed runs and the time of the latest failure, as of the last pass."""
+        self._judged: dict[Name, tuple[int, float]] = {}
+        """Those of this pass."""
+
+    def tick(self, now: float) -> None:
+        scan = self._scan
+        if scan is None:
+            if now < self._began + max(PASS_EVERY_S, _SHARE * self._worked_s):
+                return
+            scan = WorkScan(now, self._clock.wall_ms(), self._since)
+            self._scan, self._left = scan, list(self._partitions)
+            self._began, self._worked_s = now, 0.0
+        before_s, until = thread_time(), monotonic() + SLICE_S
+        while self._step(scan, until) and monotonic() < until:
+            pass
+        self._worked_s += thread_time() - before_s
+
+    def _step(self, scan: WorkScan, until: float) -> bool:
+        """Returns whether there is more to do at once."""
+        if self._left:
+            self._read(scan, self._left[-1], until)
+        elif scan.failed:
+            name, failed = scan.failed.popitem()
+            self._judge_failures(scan, name, failed)
+        elif scan.needs:
+            return self._compare_with_workers(scan)
+        else:
+            self.affected, self._since, self._scan = scan.worst.affected(), scan.since, None
+            self._failures, self._judged = self._judged, {}
+            return False
+        return True
+
+    def _read(self, scan: WorkScan, number: int, until: float) -> None:
+        partition = self._partitions.get(number)
+        if partition is not None and partition.group.is_ready:
+            if not self._kind and not self._after:
+                self._index = partition.group.applied_index
+            if self._quiet.get(number) != self._index:
+                read = partial(scan.read, number, KINDS[self._kind], self._after, until)
+                self._after = partition.look(read) or b""
+                if not self._after:
+                    self._kind += 1
+                if self._kind < len(KINDS):
+                    return
+                if number not in scan.notable:
+                    self._quiet[number] = self._index
+        self._left.pop()
+        self._kind, self._after = 0, b""
+
+    def _judge_failures(self, scan: WorkScan, name: "Name", failed: int) -> None:
+        before, failed_at = self._failures.get(name, (0, 0.0))
+        if failed > before:
+            failed_at = self._began
+        self._judged[name] = (failed, failed_at)
+        if self._began - failed_at < FAILING_HOURS * 3600:
+            scan.worst.add(FAILING, failed, (name[0], name[1], b""), "")
+
+    def _compare_with_workers(self, scan: WorkScan) -> bool:
+        offers = self._offers
+        if offers is None:
+            offers = Offers(self._relay, next(iter(scan.needs)))
+            self._offers = offers
+        functions = scan.needs[offers.namespace]
+        if offers.has_failed or not functions:
+            del scan.needs[offers.namespace]
+            self._offers = None
+        elif offers.is_complete:
+            function, needs = functions.popitem()
+            _judge_needs(scan, offers, function, needs)
+        elif not offers.is_waiting:
+            offers.step()
+        return not offers.is_waiting
+
+
+def _judge_needs(scan: WorkScan, offers: Offers, function: bytes, needs: "list[Need]") -> None:
+    offered = offers.of(function)
+    if not offered and (offers.namespace, function) in scan.running:
+        return  # Its worker has not registered.
+    runs, why = 0, ""
+    for need in needs:
+        lacking = lack(need, offered)
+        if lacking:
+            runs, why = runs + need.runs, lacking
+    if runs:
+        scan.worst.add(UNSERVED_RUNS, runs, (offers.namespace, function, b""), why)
