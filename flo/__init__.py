@@ -120,6 +120,7 @@ from flo.functions.projection_types import ProjectionInfo
 from flo.functions.projections import ProjectionOperations
 from flo.functions.run import Run
 from flo.functions.run_types import (
+    BulkResult,
     Emitted,
     FunctionInfo,
     RunDetails,
@@ -279,6 +280,7 @@ __all__ = [
     "AuditResult",
     "BadRequestError",
     "BlockTooLongError",
+    "BulkResult",
     "Call",
     "CallFinished",
     "CallRetried",

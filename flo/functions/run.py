@@ -20,12 +20,13 @@ from flo.exceptions import (
     ValidationError,
 )
 from flo.functions._history.calls import edit, history_of, number_of, record_of_mismatch
-from flo.functions._history.conversions import details_of, status_of
+from flo.functions._history.conversions import details_of, status_of, whole_status_of
 from flo.functions._history.core import History
 from flo.functions._history.edits import head_of
 from flo.functions._history.entries import entry_of, marks_of
 from flo.functions._history.past import past_of
 from flo.functions._runtime.branches import current
+from flo.functions._search.filters import unix_ms
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.event_records import is_of_event
 from flo.functions._store.gateway import BLOCK_MS, Gateway
@@ -119,14 +120,18 @@ class Run(Generic[Out]):
         return self._result.decode(end.output, "the result of the run")
 
     async def status(self) -> RunInfo:
-        """Reads the state of the run.
+        """Reads the state of the run, and after a failure its error and traceback.
 
         Example:
             run = await client.start(greet, "Ada", delay="1h")
             print((await run.status()).state)  # delayed
         """
         body = wire.RunGet(self._gateway.namespace, self._run)
-        return status_of((await self._found(partial(self._gateway.ask, body, self._slot))).summary)
+        run = (await self._found(partial(self._gateway.ask, body, self._slot))).summary
+        if run.state == RunState.COMPLETED or (run.state < RunState.COMPLETED and not run.failures):
+            return status_of(run)
+        whole = partial(self._gateway.ask, body._replace(whole=True), self._slot)
+        return whole_status_of(await self._found(whole))
 
     async def details(self, at: int | datetime | None = None) -> RunDetails:
         """Reads the run with its input, result, steps and latest notes.
@@ -140,7 +145,7 @@ class Run(Generic[Out]):
         """
         if at is None:
             return (await self._details(None))[1]
-        at_ms = _ms_of(at)
+        at_ms = unix_ms("at", at)
         return past_of(await self._history(), at_ms).details()
 
     async def history(self) -> list[RunEntry]:
@@ -311,15 +316,6 @@ class Run(Generic[Out]):
                     raise
             await asyncio.sleep(pause_s)
         return await request()
-
-
-def _ms_of(at: int | datetime) -> int:
-    """A datetime without a zone is local, as everywhere in Python."""
-    if isinstance(at, datetime):
-        return round(at.timestamp() * 1_000_000) // 1000
-    if type(at) is not int:
-        raise ValidationError(f"at of {at!r:.80}: give a datetime, or unix milliseconds as an int")
-    return at
 
 
 def message_of(gateway: Gateway, run: bytes, name: str, value: object) -> wire.RunSend:

@@ -38,6 +38,13 @@ class RunInfo:
     """Messages that no wait has taken."""
     blocked: str | None = None
     """Why no worker could replay it so far. It is delayed, and goes on with code that can."""
+    key: str | None = None
+    """The idempotency key of its start."""
+    error: str | None = None
+    """Why it has ended without a result, or the error of its latest failed attempt. A list has
+    only the beginning of a long one."""
+    traceback: str | None = None
+    """Where the code raised that error. Always None in a list."""
 
     @property
     def ended(self) -> bool:
@@ -118,6 +125,18 @@ class RunDetails:
     parent: str | None
     steps: tuple[RunStep, ...]
     notes: tuple[RunNote, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class BulkResult:
+    """What `client.runs.retry` or `client.runs.cancel` has done."""
+
+    matched: int
+    """The runs that match the filter."""
+    changed: int
+    """Those that were retried or cancelled; 0 in a dry run."""
+    skipped: int
+    """Those that were left as they are, such as a run whose state has changed meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,22 +1,24 @@
 """Finds the runs and functions of a namespace."""
 
-import asyncio
 import builtins
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
 from typing import Any, overload
 
 from flo._rpc.caller import Caller
 from flo._validation.checks import within
-from flo.exceptions import ValidationError
+from flo._validation.names import encode_text
 from flo.functions._history.conversions import function_of, status_of
+from flo.functions._search.bulk import BulkCancel, BulkRetry
+from flo.functions._search.filters import filter_of
+from flo.functions._search.listing import functions_by_name, newest
 from flo.functions._store.arguments import id_of
-from flo.functions._store.gateway import Gateway, is_strict, name_of_target, result_codec
+from flo.functions._store.gateway import Gateway, is_strict, result_codec
 from flo.functions._store.values import UNKNOWN
 from flo.functions.app import Function, Out
 from flo.functions.run import Run
-from flo.functions.run_types import STATES, FunctionInfo, RunInfo
-from flo.wire.messages import run as wire
-from flo.wire.run_terms import ITEMS_MAX
+from flo.functions.run_types import BulkResult, FunctionInfo, RunInfo
+from flo.wire.run_terms import TEXT_BYTES_MAX
 
 LIST_MAX = 100_000
 
@@ -26,7 +28,7 @@ class RunOperations:
 
     Example:
         for status in await client.runs.list(states=["failed"]):
-            await client.runs.get(status.id).retry()
+            print(status.id, status.key, status.error)
     """
 
     def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
@@ -53,65 +55,115 @@ class RunOperations:
             for function in await client.runs.functions():
                 print(function.name, function.counts["ready"])
         """
-        parts: dict[bytes, list[wire.FunctionInfo]] = {}
-        for found in await self._by_partition(b""):
-            for each in found:
-                parts.setdefault(each.name, []).append(each)
-        return [function_of(parts[name]) for name in sorted(parts)]
+        return [function_of(parts) for parts in await functions_by_name(self._gateway)]
 
     async def list(
         self,
         function: Function[Any, Any] | str | None = None,
         *,
         states: Iterable[str] = (),
+        key: str | None = None,
+        labels: Mapping[str, object] | None = None,
+        since: int | datetime | None = None,
+        until: int | datetime | None = None,
         limit: int = 100,
     ) -> builtins.list[RunInfo]:
-        """Lists up to `limit` runs (at most 100,000), newest first, of one function or of all.
+        """Lists up to `limit` runs (at most 100,000), newest first, that match all arguments.
+
+        key: the idempotency key with which the run was started.
+        labels: the run has all of these.
+        since, until: it was created at or after `since` and before `until`; each is a datetime or
+            unix milliseconds.
 
         Raises NotFoundError if the function is not defined.
 
         Example:
-            for status in await client.runs.list(states=["ready", "running"], limit=10):
+            await client.start(greet, "Ada", key="greeting-7")
+            for status in await client.runs.list(key="greeting-7"):
                 print(status.id, status.function, status.state)
         """
         within("limit", limit, 1, LIST_MAX)
-        numbers = _numbers_of(states)
-        name = b"" if function is None else name_of_target(function)
-        places = [
-            (partition, each)
-            for partition, found in enumerate(await self._by_partition(name))
-            for each in found
-            if name in (b"", each.name)
-        ]
-        if name and not places:
-            raise self._gateway.undefined(name.decode())
-        runs: list[wire.RunSummary] = []
-        mask = sum(1 << number for number in numbers)
-        for partition, each in places:
-            if any(each.counts[number] for number in numbers):
-                body = wire.RunList(self._gateway.namespace, partition, each.name, mask)
-                runs += await self._newest(body, limit)
-                runs = sorted(runs, key=lambda run: -run.created_ms)[:limit]
-        return [status_of(each) for each in runs]
+        wanted = filter_of(
+            self._gateway.namespace,
+            function,
+            states=states,
+            key=key,
+            labels=labels,
+            since=since,
+            until=until,
+        )
+        return [status_of(each) for each in await newest(self._gateway, wanted, limit)]
 
-    async def _by_partition(self, prefix: bytes) -> builtins.list[builtins.list[wire.FunctionInfo]]:
-        partitions = range(self._gateway.partition_count)
-        return await asyncio.gather(*(self._gateway.functions(at, prefix) for at in partitions))
+    async def retry(
+        self,
+        function: Function[Any, Any] | str | None = None,
+        *,
+        states: Iterable[str] = (),
+        key: str | None = None,
+        labels: Mapping[str, object] | None = None,
+        since: int | datetime | None = None,
+        until: int | datetime | None = None,
+        dry_run: bool = False,
+        on_progress: Callable[[BulkResult], object] | None = None,
+    ) -> BulkResult:
+        """Retries each run that matches a filter as of `list`, once, even if it fails again.
 
-    async def _newest(self, body: wire.RunList, limit: int) -> builtins.list[wire.RunSummary]:
-        found: list[wire.RunSummary] = []
-        cursor = 0
-        while True:
-            body = body._replace(cursor=cursor, limit=min(limit - len(found), ITEMS_MAX))
-            runs, cursor = await self._gateway.ask(body, body.slot)
-            found += runs
-            if not cursor or len(found) >= limit:
-                return found
+        The states are failed and timed_out by default, and may include cancelled. Without a
+        function, a run that another one has called without a key is skipped, since a retry of the
+        caller repeats the call. It is safe to interrupt the call and to repeat it.
 
+        dry_run: only counts the runs.
+        on_progress: gets the counts so far after each page of 500 runs. It must not block.
 
-def _numbers_of(states: Iterable[str]) -> list[int]:
-    wanted = [states] if isinstance(states, str) else list(states)
-    for each in wanted:
-        if each not in STATES:
-            raise ValidationError(f"state of {each!r}: give one of {', '.join(STATES)}")
-    return [number for number, state in enumerate(STATES) if state in wanted or not wanted]
+        Raises ValidationError without any filter.
+
+        Example:
+            print((await client.runs.retry(states=["failed"], dry_run=True)).matched)
+        """
+        wanted = filter_of(
+            self._gateway.namespace,
+            function,
+            states=states,
+            key=key,
+            labels=labels,
+            since=since,
+            until=until,
+        )
+        return await BulkRetry(self._gateway, wanted, dry_run=dry_run).run(on_progress)
+
+    async def cancel(
+        self,
+        function: Function[Any, Any] | str | None = None,
+        *,
+        states: Iterable[str] = (),
+        key: str | None = None,
+        labels: Mapping[str, object] | None = None,
+        since: int | datetime | None = None,
+        until: int | datetime | None = None,
+        reason: str = "",
+        dry_run: bool = False,
+        on_progress: Callable[[BulkResult], object] | None = None,
+    ) -> BulkResult:
+        """Cancels each unfinished run that matches a filter as of `list`.
+
+        A run whose compensations have begun is skipped, so it is safe to interrupt the call and to
+        repeat it. `dry_run` and `on_progress` are as for `retry`.
+
+        Raises ValidationError without any filter.
+
+        Example:
+            await client.start(greet, "Ada", key="greeting-8", delay="1h")
+            print((await client.runs.cancel(key="greeting-8", reason="not needed")).changed)  # 1
+        """
+        wanted = filter_of(
+            self._gateway.namespace,
+            function,
+            states=states,
+            key=key,
+            labels=labels,
+            since=since,
+            until=until,
+        )
+        bulk = BulkCancel(self._gateway, wanted, dry_run=dry_run)
+        bulk.reason = encode_text(reason, "reason")[:TEXT_BYTES_MAX]
+        return await bulk.run(on_progress)

@@ -52,7 +52,7 @@ class Run(Generic[Out]):
         return self._runner.run(self._wrapped.result(timeout))
 
     def status(self) -> RunInfo:
-        """Reads the state of the run.
+        """Reads the state of the run, and after a failure its error and traceback.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")

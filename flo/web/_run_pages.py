@@ -5,16 +5,17 @@ one partition, is read on from there; the cursor also keeps the server's cursors
 first pages lie before it, so that late pages cost no more than early ones.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable
+from functools import partial
 from hashlib import blake2b
 from struct import Struct
 from typing import TypeAlias
 
-from flo.client import FloClient
+from flo.functions._search.filters import RunFilter
+from flo.functions._search.listing import read_page, sources_of
 from flo.functions._store.gateway import Gateway
-from flo.functions.run_types import STATES
 from flo.web._answers import malformed
-from flo.wire.messages.run import RunList, RunSummary
+from flo.wire.messages.run import RunPage, RunSummary
 
 _MARK = Struct(">Q16s")
 _HINT = Struct(">8sQ")
@@ -25,29 +26,16 @@ _Mark: TypeAlias = tuple[int, bytes]
 
 
 async def page_of_runs(
-    client: FloClient, function: bytes, states: Sequence[str], limit: int, cursor: bytes
+    gateway: Gateway, wanted: RunFilter, limit: int, cursor: bytes
 ) -> tuple[list[RunSummary], bytes | None]:
-    """Without `function` those of all. Raises ProblemError, FloError."""
-    gateway = client.runs._gateway
+    """Raises ProblemError, FloError."""
     mark, hints = _read(cursor)
-    numbers = [number for number, state in enumerate(STATES) if state in states or not states]
-    lists = [
-        (partition, each)
-        for partition, found in enumerate(await client.runs._by_partition(function))
-        for each in found
-        if function in (b"", each.name)
-    ]
-    if function and not lists:
-        raise gateway.undefined(function.decode())
-    mask = sum(1 << number for number in numbers)
     runs: list[RunSummary] = []
-    for partition, each in lists:
-        if any(each.counts[number] for number in numbers):
-            name = blake2b(b"%d/%s" % (partition, each.name), digest_size=8).digest()
-            size = max(limit, _PAGE_MIN)
-            body = RunList(gateway.namespace, partition, each.name, mask, hints.get(name, 0), size)
-            found, hints[name] = await _older(gateway, body, mark, limit + 1)
-            runs = sorted(runs + found, key=_mark_of, reverse=True)[: limit + 1]
+    for source in await sources_of(gateway, wanted):
+        name = blake2b(b"%d/%s" % (source.partition, source.function), digest_size=8).digest()
+        read = partial(read_page, gateway, wanted, source, limit=max(limit, _PAGE_MIN))
+        found, hints[name] = await _older(read, hints.get(name, 0), mark, limit + 1)
+        runs = sorted(runs + found, key=_mark_of, reverse=True)[: limit + 1]
     if len(runs) <= limit:
         return runs, None
     kept = [_HINT.pack(name, at) for name, at in hints.items() if at][:_HINTS_MAX]
@@ -55,13 +43,13 @@ async def page_of_runs(
 
 
 async def _older(
-    gateway: Gateway, body: RunList, mark: _Mark | None, count: int
+    read: Callable[[int], Awaitable[RunPage]], cursor: int, mark: _Mark | None, count: int
 ) -> tuple[list[RunSummary], int]:
     """At least the `count` newest runs before the mark, and the cursor of the first one's page."""
     found: list[RunSummary] = []
-    hint = body.cursor
+    hint = cursor
     while True:
-        runs, cursor = await gateway.ask(body, body.slot)
+        runs, cursor = await read(cursor)
         found += [each for each in runs if mark is None or _mark_of(each) < mark]
         if not found:
             hint = cursor or hint
@@ -69,7 +57,6 @@ async def _older(
         is_enough = len(found) > count and found[-1].created_ms < found[count - 1].created_ms
         if not cursor or is_enough:
             return found, hint
-        body = body._replace(cursor=cursor)
 
 
 def _mark_of(run: RunSummary) -> _Mark:

@@ -4,17 +4,17 @@ from dataclasses import asdict
 from typing import Any
 
 from flo.action_types import ActionInvokeOptions, ActionListOptions, WorkerListOptions
-from flo.functions._history.conversions import function_of, status_of
+from flo.functions._history.conversions import function_of
 from flo.functions._history.reasons import read_reasons
-from flo.functions._store.arguments import id_of, name_of
+from flo.functions._search.listing import functions_by_name
+from flo.functions._store.arguments import id_of
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.run import Run
 from flo.functions.run_types import STATES, RunDetails, RunStep
 from flo.web import _json
 from flo.web._answers import JSON, Document, cursor_of, value_fields
-from flo.web._inputs import REQUIRED, Choice, Field, Integer, Kind, ListOf, Name, Pattern, Span
+from flo.web._inputs import REQUIRED, Field, Integer, Kind, Name, Pattern, Span
 from flo.web._route import PAGE, PREFIX, WAIT, Raw, Request, Routes
-from flo.web._run_pages import page_of_runs
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
 from flo.wire.limits import TTL_MS_MAX, U8_MAX
 from flo.wire.messages.labels import json_object, offered_labels
@@ -29,7 +29,7 @@ from flo.wire.run_terms import (
 )
 
 
-class _Labels(Kind):
+class Labels(Kind):
     def __init__(self) -> None:
         self._text = Name(TEXT_BYTES_MAX, least=2)
         self.schema = {**self._text.schema, "contentMediaType": JSON, "examples": ['{"gpu": true}']}
@@ -47,11 +47,11 @@ _START = (
     Field("key", _NAME, "The same key is the same run."),
     Field("delay", Span(TTL_MS_MAX), "It begins after this time.", 0),
     Field("priority", Integer(0, U8_MAX), "The highest is taken first.", DEFAULT_PRIORITY),
-    Field("labels", _Labels(), "A JSON object: only for a worker with these labels."),
+    Field("labels", Labels(), "A JSON object: only for a worker with these labels."),
 )
 _TIME_MS_MAX = (1 << 53) - 1
 _TIME = nullable(INTEGER)
-_RUN = {
+LISTED_RUN = {
     "id": TEXT,
     "function": TEXT,
     "state": words(*STATES),
@@ -62,6 +62,8 @@ _RUN = {
     **dict.fromkeys(("taken_ms", "ended_ms", "due_ms"), _TIME),
     **dict.fromkeys(("step_count", "waits", "messages"), INTEGER),
     "blocked": told(nullable(TEXT), "Why no worker could replay the delayed run so far."),
+    "key": told(nullable(TEXT), "The idempotency key of its start."),
+    "error": told(nullable(TEXT), "Its latest error. A list has the beginning of a long one."),
 }
 _STEP = record(
     value("output"),
@@ -78,10 +80,10 @@ _STEP = record(
 _OUTPUT = {**value("output"), "output": told(nullable(TEXT), "Null unless it has completed.")}
 _DETAILS = record(
     {**value("input"), **_OUTPUT},
-    **_RUN,
+    **LISTED_RUN,
     why=told(array(TEXT), "What it waits for, in sentences."),
     outcome=TEXT,
-    error=nullable(TEXT),
+    traceback=told(nullable(TEXT), "Where the code raised the error."),
     labels=array(TEXT),
     parent=nullable(TEXT),
     steps=array(_STEP),
@@ -113,6 +115,7 @@ _WORKER = record(
 _ACTION = record(action=TEXT, timeout_ms=INTEGER, max_retries=INTEGER, owner=nullable(TEXT))
 _CHANGED = record(id=TEXT, changed=told(FLAG, "False if there was nothing to do."))
 RUN = Field("run", Pattern("r[0-7][0-9a-v]{25}", "the id of a run", 27), "The run.", REQUIRED)
+REASON = Field("reason", Name(TEXT_BYTES_MAX, least=0), "The run keeps it as its error.", "")
 
 routes = Routes(
     "Runs",
@@ -134,11 +137,8 @@ def handle_of(request: Request) -> Run[Any]:
     answer=record(functions=array(_FUNCTION)),
 )
 async def list_functions(request: Request) -> Document:
-    parts: dict[bytes, list[FunctionInfo]] = {}
-    for found in await request.client.runs._by_partition(b""):
-        for each in found:
-            parts.setdefault(each.name, []).append(each)
-    return {"functions": [_function(parts[name]) for name in sorted(parts)]}
+    found = await functions_by_name(request.client.runs._gateway)
+    return {"functions": list(map(_function, found))}
 
 
 def _function(parts: list[FunctionInfo]) -> Document:
@@ -181,25 +181,6 @@ async def start_run(request: Request) -> Document:
         labels=args["labels"],
     )
     return {"id": run.id, "existed": run.existed}
-
-
-@routes.add(
-    "GET /v1/runs",
-    "Lists runs, newest first.",
-    query=(
-        Field("function", _NAME, "Only those of this function or action."),
-        Field("state", ListOf(Choice(*STATES), len(STATES)), "Only those in these states.", ()),
-        *PAGE,
-    ),
-    answer=page("runs", record(None, **_RUN)),
-)
-async def list_runs(request: Request) -> Document:
-    args = request.args
-    function = name_of("function", args["function"]) if args["function"] else b""
-    runs, cursor = await page_of_runs(
-        request.client, function, args["state"], args["limit"], args["cursor"] or b""
-    )
-    return {"runs": [asdict(status_of(each)) for each in runs], "cursor": cursor_of(cursor)}
 
 
 @routes.add(
@@ -276,7 +257,7 @@ async def send_message(request: Request) -> Document:
 @routes.add(
     "POST /v1/runs/{run}/cancel",
     "Ends a run.",
-    query=(Field("reason", Name(TEXT_BYTES_MAX, least=0), "The run keeps it as its error.", ""),),
+    query=(REASON,),
     answer=_CHANGED,
 )
 async def cancel_run(request: Request) -> Document:

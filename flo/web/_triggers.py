@@ -1,14 +1,27 @@
 """Routes of what starts runs: schedules and events."""
 
+from contextlib import aclosing
 from dataclasses import asdict
 from json import JSONEncoder
+from struct import Struct
 
-from flo.functions._store.event_records import EVENT_BYTES_MAX, new_event
+from flo.functions._sourcing.event_search import backwards
+from flo.functions._sourcing.log import Log, before, name_in
+from flo.functions._store.event_records import (
+    EVENT_BYTES_MAX,
+    decode_event,
+    event_name,
+    fits,
+    new_event,
+)
 from flo.web import _json
-from flo.web._answers import JSON, Document, ProblemError, malformed
+from flo.web._answers import JSON, Document, ProblemError, cursor_of, malformed
 from flo.web._inputs import REQUIRED, Field, Name
-from flo.web._route import Raw, Request, Routes
-from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, record, told
+from flo.web._route import PAGE, Raw, Request, Routes
+from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told
+from flo.wire.messages.engine_terms import EVENTS
+from flo.wire.messages.run_ids import format_id
+from flo.wire.messages.stream import StreamId, StreamRecord
 from flo.wire.run_terms import NAME_BYTES_MAX
 
 _encode = JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
@@ -27,6 +40,20 @@ _SCHEDULE = record(
     skipped=told(INTEGER, "Scheduled times skipped because of max_concurrent."),
 )
 _CHANGED = record(function=TEXT, changed=told(FLAG, "False if there was nothing to do."))
+_STARTED = told(array(record(function=TEXT, id=TEXT)), "The runs that it starts.")
+_EVENT = record(
+    id=TEXT,
+    name=TEXT,
+    time_ms=told(INTEGER, "By the clock of its emitter."),
+    source=told(nullable(TEXT), "Who has emitted it, such as the id of a run."),
+    key=nullable(TEXT),
+    runs=_STARTED,
+    data=told(TEXT, "JSON."),
+)
+_POSITION = Struct(">QQ")
+_LOOKED_AT_MAX = 5000
+_PAGE_BYTES = 2 << 20
+"""A page of events ends when it has read so many records or bytes, however few of them match."""
 
 routes = Routes(
     "Schedules and events",
@@ -62,13 +89,55 @@ async def run_schedule(request: Request) -> Document:
 
 
 @routes.add(
+    "GET /v1/events",
+    "Lists events, newest first. A page may be short or empty, and still have a cursor.",
+    query=(Field("name", _NAME, "Only those with this name; * stands for any text.", "*"), *PAGE),
+    answer=page("events", _EVENT),
+)
+async def list_events(request: Request) -> Document:
+    args, log = request.args, Log(request.client.runs._gateway, EVENTS)
+    pattern, cursor = event_name(args["name"], is_pattern=True), args["cursor"]
+    if cursor and len(cursor) != _POSITION.size:
+        raise malformed("this is no cursor of events: give that of the page before")
+    info = await log.info()
+    last = min(info.last, StreamId(*_POSITION.unpack(cursor))) if cursor else info.last
+    events: list[Document] = []
+    count = size = 0
+    async with aclosing(backwards(log, before(info.first), last)) as records:
+        async for each in records:
+            if len(events) == args["limit"] or count == _LOOKED_AT_MAX or size > _PAGE_BYTES:
+                return {"events": events, "cursor": cursor_of(_POSITION.pack(*each.id))}
+            count, size = count + 1, size + len(each.payload)
+            if fits(pattern, name_in(each)) and (event := _event(each)) is not None:
+                events.append(event)
+    return {"events": events, "cursor": None}
+
+
+def _event(stored: StreamRecord) -> Document | None:
+    """None for what is no event, as anybody may append to the stream."""
+    try:
+        event = decode_event(stored.payload)[0]
+    except ValueError:
+        return None
+    return {
+        "id": event.id,
+        "name": event.name,
+        "time_ms": event.time_ms,
+        "source": event.source or None,
+        "key": event.key,
+        "runs": [{"function": each.function, "id": format_id(each.run)} for each in event.starts],
+        "data": event.data.decode(),
+    }
+
+
+@routes.add(
     "POST /v1/events/{event}",
     "Emits an event with the body as its data.",
     query=(Field("key", _NAME, "For 24 hours, the same name and key are the same event."),),
     body=Raw("The data, or nothing.", (JSON,)),
     answer=record(
         id=TEXT,
-        runs=told(array(record(function=TEXT, id=TEXT)), "The runs that it starts."),
+        runs=_STARTED,
         existed=told(FLAG, "An event with this key was there."),
     ),
 )

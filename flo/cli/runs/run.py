@@ -92,7 +92,7 @@ def ls(settings: Settings, function: str | None, states: tuple[str, ...], limit:
     \b
     JSON: {"runs": [{"id", "function", "state", "paused", "version", "priority", "attempt",
       "failures", "worker", "created_ms", "taken_ms", "ended_ms", "due_ms", "step_count", "waits",
-      "messages", "blocked"}], "more"}
+      "messages", "blocked", "key", "error"}], "more"}
 
     \b
     Example: flo run ls checkout --state failed
@@ -111,8 +111,8 @@ def show(settings: Settings, run_id: str, *, follow: bool) -> None:
     With --follow the exit code is 1 unless the run completes.
 
     \b
-    JSON: {"why", "input", "output", "outcome", "error", "labels", "parent", "steps", "notes"} and
-      the fields of flo run ls; with --follow on a line for each change
+    JSON: {"why", "input", "output", "outcome", "traceback", "labels", "parent", "steps", "notes"}
+      and the fields of flo run ls; with --follow on a line for each change
 
     \b
     Example: flo run show r0a3g1k7c5m2e8d4q6b9f0h1j2s

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
-from dataclasses import asdict
 
 import click
 
@@ -15,6 +14,7 @@ from flo.cli.common.terminal import echo, echo_unescaped
 from flo.cli.runs import run_print
 from flo.client import FloClient
 from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError
+from flo.functions._history.conversions import listed_fields
 from flo.functions._history.reasons import read_reasons
 from flo.functions.run import Run
 from flo.functions.run_types import STATES, RunDetails, RunInfo
@@ -44,7 +44,7 @@ async def list_runs(
     found = await client.runs.list(function, states=states, limit=limit + 1)
     runs, more = found[:limit], len(found) > limit
     if settings.output_format == "json":
-        output.print_json({"runs": [asdict(each) for each in runs], "more": more})
+        output.print_json({"runs": list(map(listed_fields, runs)), "more": more})
     else:
         header = ("RUN", "FUNCTION", "STATE", "CREATED", "TOOK", "STEPS", "BLOCKED")
         width = len(header) - (not any(each.blocked for each in runs))

@@ -1,5 +1,8 @@
 """Converts answers about functions and runs to the public types."""
 
+from collections.abc import Sequence
+from dataclasses import fields, replace
+
 from flo.functions._history.edits import edit_in
 from flo.functions._store.step_marks import PAGE_NOTE
 from flo.functions._store.values import UNKNOWN, text_of
@@ -8,6 +11,18 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import MARK, decode_listen
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import RunState, StepKind, StepStatus
+
+TRACEBACK = b"traceback"
+"""The kind of the note in which a worker tells where the code has failed."""
+
+_LISTED = tuple(each.name for each in fields(RunInfo) if each.name != "traceback")
+_OTHER_ENDS = (b"retried", b"continued", b"lost", b"cancelled")
+"""A traceback before such a note is not that of the run's error."""
+
+
+def listed_fields(run: RunInfo) -> dict[str, object]:
+    """The JSON form of a run in a list."""
+    return {name: getattr(run, name) for name in _LISTED}
 
 
 def status_of(run: wire.RunSummary) -> RunInfo:
@@ -57,15 +72,37 @@ def _match_of(step: wire.Step) -> bytes:
     return path and path + b"=" + value
 
 
+def whole_status_of(run: wire.RunDetails) -> RunInfo:
+    """With the whole error, and its traceback."""
+    assert run.summary is not None, "the run has changed"
+    error = None if run.summary.state == RunState.COMPLETED else _error_of(run)
+    traceback = _traceback_in(run.notes) if error else None
+    return replace(status_of(run.summary), error=error, traceback=traceback)
+
+
+def _error_of(run: wire.RunDetails) -> str | None:
+    has_failed = run.summary is not None and run.summary.state > RunState.COMPLETED
+    return text_of((has_failed and run.output) or run.error) or None
+
+
+def _traceback_in(notes: Sequence[wire.Note]) -> str | None:
+    for note in reversed(notes):
+        if note.kind == TRACEBACK:
+            return text_of(note.detail)
+        if note.kind in _OTHER_ENDS:
+            break
+    return None
+
+
 def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
     assert run.summary is not None, "the run has changed"
     state = run.summary.state
     return RunDetails(
-        status=status_of(run.summary),
+        status=whole_status_of(run),
         input=run.input,
         output=run.output if state == RunState.COMPLETED else None,
         outcome=text_of(run.outcome),
-        error=text_of((state > RunState.COMPLETED and run.output) or run.error) or None,
+        error=_error_of(run),
         labels=tuple(text_of(each) for each in run.labels if not each.startswith(MARK)),
         parent=format_id(run.parent) if run.parent else None,
         steps=tuple(step_of(*each) for each in enumerate(steps)),

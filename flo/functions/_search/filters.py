@@ -1,0 +1,97 @@
+"""The filter by which runs are listed, retried and cancelled."""
+
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from typing import NamedTuple
+
+from flo._validation.names import encode_key
+from flo.exceptions import ValidationError
+from flo.functions._store.arguments import labels_of
+from flo.functions._store.gateway import Target, name_of_target
+from flo.functions.run_types import STATES
+from flo.wire.messages.run import RunSummary
+from flo.wire.run_terms import LABELS_MAX
+
+TIME_MS_MIN = 10**11
+"""In 1973. A smaller number is most likely unix seconds, and as `since` would match every run."""
+TIME_MS_MAX = (1 << 48) - 1
+ALL_STATES = (1 << len(STATES)) - 1
+
+
+class RunFilter(NamedTuple):
+    """A run must match every field that is set."""
+
+    function: bytes = b""
+    states: int = 0
+    """A bit for each `RunState`."""
+    key: bytes = b""
+    labels: tuple[bytes, ...] = ()
+    since_ms: int = 0
+    until_ms: int = 0
+    """The run was created at `since_ms` or later, and before `until_ms`."""
+
+    def has_state(self, state: int) -> bool:
+        return not self.states or bool(self.states >> state & 1)
+
+    def admits(self, run: RunSummary) -> bool:
+        """Whether its state and time match."""
+        is_in_time = self.since_ms <= run.created_ms < (self.until_ms or TIME_MS_MAX)
+        return is_in_time and self.has_state(run.state)
+
+
+def filter_of(
+    namespace: bytes,
+    function: Target | None,
+    *,
+    states: Iterable[str],
+    key: str | None,
+    labels: Mapping[str, object] | None,
+    since: int | datetime | None,
+    until: int | datetime | None,
+) -> RunFilter:
+    """Raises ValidationError."""
+    since_ms, until_ms = _time_ms("since", since), _time_ms("until", until)
+    if 0 < until_ms < since_ms:
+        raise ValidationError("since is later than until, so no run can match: swap them")
+    return RunFilter(
+        b"" if function is None else name_of_target(function),
+        mask_of(states),
+        b"" if key is None else encode_key(namespace, key),
+        labels_of(labels, LABELS_MAX),
+        since_ms,
+        until_ms,
+    )
+
+
+def mask_of(states: Iterable[str]) -> int:
+    wanted = [states] if isinstance(states, str) else list(states)
+    for each in wanted:
+        if each not in STATES:
+            raise ValidationError(f"state of {each!r}: give one of {', '.join(STATES)}")
+    return sum(1 << number for number, state in enumerate(STATES) if state in wanted)
+
+
+def names_of(mask: int) -> str:
+    return ", ".join(state for number, state in enumerate(STATES) if mask >> number & 1)
+
+
+def unix_ms(name: str, at: int | datetime) -> int:
+    """A datetime without a zone is local, as everywhere in Python."""
+    if isinstance(at, datetime):
+        return round(at.timestamp() * 1_000_000) // 1000
+    if type(at) is not int:
+        raise ValidationError(
+            f"{name} of {at!r:.80}: give a datetime, or unix milliseconds as an int"
+        )
+    return at
+
+
+def _time_ms(name: str, at: int | datetime | None) -> int:
+    if at is None:
+        return 0
+    if not TIME_MS_MIN <= (at_ms := unix_ms(name, at)) <= TIME_MS_MAX:
+        raise ValidationError(
+            f"{name} of {at!s:.80}: give a time from 1974 to 9999. A number is unix milliseconds,"
+            " not seconds"
+        )
+    return at_ms

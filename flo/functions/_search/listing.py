@@ -1,0 +1,141 @@
+"""Reads the runs that match a filter. Each partition has a list of runs for each function."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from typing import NamedTuple, TypeVar
+
+from flo.exceptions import NotFoundError
+from flo.functions._search.filters import ALL_STATES, RunFilter
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages import run as wire
+from flo.wire.messages.run_ids import derived_id, slot_of_id
+from flo.wire.routing import partition_of_slot
+from flo.wire.run_terms import ITEMS_MAX
+
+REQUESTS_AT_ONCE = 32
+
+_T = TypeVar("_T")
+
+
+class Source(NamedTuple):
+    """The runs of one function in one partition."""
+
+    function: bytes
+    partition: int
+
+
+async def functions_by_name(gateway: Gateway) -> list[list[wire.FunctionInfo]]:
+    """For each function, sorted by name, what its partitions know of it."""
+    parts: dict[bytes, list[wire.FunctionInfo]] = {}
+    for found in await _by_partition(gateway, b""):
+        for each in found:
+            parts.setdefault(each.name, []).append(each)
+    return [parts[name] for name in sorted(parts)]
+
+
+async def _by_partition(gateway: Gateway, prefix: bytes) -> list[list[wire.FunctionInfo]]:
+    partitions = range(gateway.partition_count)
+    return await asyncio.gather(*(gateway.functions(at, prefix) for at in partitions))
+
+
+async def sources_of(gateway: Gateway, wanted: RunFilter) -> list[Source]:
+    """Those that may have a match, sorted. Raises NotFoundError for an undefined function."""
+    found = [
+        (Source(each.name, partition), each.counts)
+        for partition, listed in enumerate(await _by_partition(gateway, wanted.function))
+        for each in listed
+        if wanted.function in (b"", each.name)
+    ]
+    if wanted.function and not found:
+        raise gateway.undefined(wanted.function.decode())
+    return sorted(
+        source
+        for source, counts in found
+        if any(count and wanted.has_state(state) for state, count in enumerate(counts))
+        and (not wanted.key or _is_home(gateway, source))
+    )
+
+
+def _is_home(gateway: Gateway, source: Source) -> bool:
+    """A run with a key lives in its function's home partition."""
+    home = gateway.home(source.function)
+    return source.partition == partition_of_slot(home, gateway.partition_count)
+
+
+async def read_page(
+    gateway: Gateway, wanted: RunFilter, source: Source, cursor: int, limit: int
+) -> wire.RunPage:
+    """Newest first. A page may be empty, though its cursor is not 0."""
+    if wanted.key:
+        name = source.function
+        run = derived_id(gateway.home(name), gateway.namespace, name, wanted.key)
+        return wire.RunPage(await _matching(gateway, wanted, [run]), 0)
+    states = wanted.states or ALL_STATES
+    body = wire.RunList(gateway.namespace, source.partition, source.function, states, cursor, limit)
+    try:
+        page: wire.RunPage = await gateway.ask(body, source.partition)
+    except NotFoundError:  # A deleted function goes with its last run.
+        return wire.RunPage((), 0)
+    runs = tuple(filter(wanted.admits, page.runs))
+    if wanted.labels:
+        runs = await _matching(gateway, wanted, [each.run for each in runs])
+    is_past = bool(page.runs) and page.runs[-1].created_ms < wanted.since_ms
+    return wire.RunPage(runs, 0 if is_past else page.cursor)
+
+
+async def _matching(
+    gateway: Gateway, wanted: RunFilter, runs: list[bytes]
+) -> tuple[wire.RunSummary, ...]:
+    found: dict[bytes, wire.RunSummary] = {}
+
+    async def check(run: bytes) -> None:
+        body = wire.RunGet(gateway.namespace, run, whole=bool(wanted.labels))
+        try:
+            details: wire.RunDetails = await gateway.ask(body, slot_of_id(run))
+        except NotFoundError:
+            return
+        summary = details.summary
+        if summary and wanted.admits(summary) and set(wanted.labels) <= set(details.labels):
+            found[run] = summary
+
+    await for_each(runs, check)
+    return tuple(found[run] for run in runs if run in found)
+
+
+async def newest(gateway: Gateway, wanted: RunFilter, limit: int) -> list[wire.RunSummary]:
+    runs: list[wire.RunSummary] = []
+
+    async def add(source: Source) -> None:
+        found: list[wire.RunSummary] = []
+        cursor = 0
+        while len(found) < limit:
+            size = min(limit - len(found), ITEMS_MAX)
+            page, cursor = await read_page(gateway, wanted, source, cursor, size)
+            found += page
+            if not cursor:
+                break
+        runs[:] = sorted(runs + found, key=lambda run: -run.created_ms)[:limit]
+
+    at_once = REQUESTS_AT_ONCE if wanted.key else 1
+    await for_each(await sources_of(gateway, wanted), add, at_once)
+    return runs
+
+
+async def for_each(
+    items: Iterable[_T], work: Callable[[_T], Awaitable[None]], at_once: int = REQUESTS_AT_ONCE
+) -> None:
+    """Works on several items at once, begun in their order. The first error ends all."""
+    todo = list(items)
+    rest = iter(todo)
+
+    async def drain() -> None:
+        for item in rest:
+            await work(item)
+
+    tasks = [asyncio.create_task(drain()) for _ in todo[:at_once]]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

@@ -1,0 +1,120 @@
+"""Routes that list, retry and cancel the runs that match a filter."""
+
+from dataclasses import asdict
+from struct import Struct
+
+from flo._validation.names import encode_text
+from flo.functions._history.conversions import listed_fields, status_of
+from flo.functions._search.bulk import PAGE_RUNS, Bulk, BulkCancel, BulkRetry, Position
+from flo.functions._search.filters import TIME_MS_MAX, TIME_MS_MIN, RunFilter, filter_of
+from flo.functions._search.listing import Source
+from flo.functions.run_types import STATES
+from flo.web._answers import Document, cursor_of, malformed
+from flo.web._inputs import Choice, Field, Flag, Integer, ListOf, Name
+from flo.web._route import CURSOR, PAGE, Request, Routes
+from flo.web._run_pages import page_of_runs
+from flo.web._runs import LISTED_RUN, REASON, Labels
+from flo.web._schemas import INTEGER, TEXT, nullable, page, record, told
+from flo.wire.run_terms import NAME_BYTES_MAX
+
+_CURSOR = Struct(">QHQ")
+"""When the pass began, a partition, and the node's cursor there. The function's name follows."""
+
+_STATES = ListOf(Choice(*STATES), len(STATES))
+_TIME = Integer(TIME_MS_MIN, TIME_MS_MAX)
+_FILTER = (
+    Field("function", Name(NAME_BYTES_MAX), "Only those of this function or action."),
+    Field("states", _STATES, "Only those in these states.", ()),
+    Field("state", _STATES, "Another name for states.", ()),
+    Field("key", Name(), "Only those that were started with this idempotency key."),
+    Field("labels", Labels(), "A JSON object: only those with all of these labels."),
+    Field("since", _TIME, "Only those created at this time or later, in unix milliseconds."),
+    Field("until", _TIME, "Only those created before this time."),
+)
+_BULK = (
+    *_FILTER,
+    Field("dry_run", Flag(), "Only counts the runs.", False),
+    Field("limit", Integer(1, PAGE_RUNS), "At most so many runs in this request.", PAGE_RUNS),
+    CURSOR,
+)
+_DONE = record(
+    matched=told(INTEGER, "The runs of this page that match the filter."),
+    changed=told(INTEGER, "0 in a dry run."),
+    skipped=told(INTEGER, "Those that were left as they are."),
+    cursor=told(nullable(TEXT), "Repeat the request with it; null after the last page."),
+)
+
+routes = Routes("Runs")
+
+
+def _filter(request: Request) -> RunFilter:
+    args = request.args
+    return filter_of(
+        request.client.runs._gateway.namespace,
+        args["function"],
+        states=(*args["states"], *args["state"]),
+        key=args["key"],
+        labels=args["labels"],
+        since=args["since"],
+        until=args["until"],
+    )
+
+
+@routes.add(
+    "GET /v1/runs",
+    "Lists runs, newest first.",
+    query=(*_FILTER, *PAGE),
+    answer=page("runs", record(None, **LISTED_RUN)),
+)
+async def list_runs(request: Request) -> Document:
+    args, gateway = request.args, request.client.runs._gateway
+    runs, cursor = await page_of_runs(
+        gateway, _filter(request), args["limit"], args["cursor"] or b""
+    )
+    return {"runs": [listed_fields(status_of(each)) for each in runs], "cursor": cursor_of(cursor)}
+
+
+@routes.add(
+    "POST /v1/runs/retry",
+    "Retries a page of the runs that match a filter; by default failed and timed-out ones.",
+    query=_BULK,
+    answer=_DONE,
+)
+async def retry_runs(request: Request) -> Document:
+    gateway, args = request.client.runs._gateway, request.args
+    bulk = BulkRetry(gateway, _filter(request), dry_run=args["dry_run"], outage_s=0)
+    began_ms, position = _read_cursor(request)
+    if args["cursor"]:
+        bulk.ended_by_ms = began_ms
+    return await _page(bulk, began_ms, position, args["limit"])
+
+
+@routes.add(
+    "POST /v1/runs/cancel",
+    "Cancels a page of the unfinished runs that match a filter.",
+    query=(*_BULK, REASON),
+    answer=_DONE,
+)
+async def cancel_runs(request: Request) -> Document:
+    gateway, args = request.client.runs._gateway, request.args
+    bulk = BulkCancel(gateway, _filter(request), dry_run=args["dry_run"], outage_s=0)
+    bulk.reason = encode_text(args["reason"], "reason")
+    return await _page(bulk, *_read_cursor(request), args["limit"])
+
+
+async def _page(bulk: Bulk, began_ms: int, position: Position, limit: int) -> Document:
+    cursor = None
+    if (following := await bulk.page(position, limit)) is not None:
+        function, partition = following.source
+        cursor = _CURSOR.pack(began_ms, partition, following.cursor) + function
+    return {**asdict(bulk.result), "cursor": cursor_of(cursor)}
+
+
+def _read_cursor(request: Request) -> tuple[int, Position]:
+    cursor = request.args["cursor"]
+    if not cursor:
+        return request.client.runs._gateway.now_ms(), Position()
+    if not _CURSOR.size < len(cursor) <= _CURSOR.size + NAME_BYTES_MAX:
+        raise malformed("this is no cursor of this request: give that of the page before")
+    began_ms, partition, at = _CURSOR.unpack_from(cursor)
+    return began_ms, Position(Source(cursor[_CURSOR.size :], partition), at)
