@@ -16,6 +16,7 @@ from flo._export.importer import import_objects
 from flo._rpc.auth import checked_key, connector_of
 from flo._rpc.caller import Caller, timeout_s
 from flo._rpc.endpoints import asks_for_tls, parse_endpoint, parse_endpoints
+from flo._rpc.environment import client_arguments
 from flo._rpc.health import ClientHealth
 from flo._rpc.identity import checked_identity
 from flo._rpc.lifecycle import Link, LinkSettings
@@ -141,6 +142,22 @@ class FloClient:
         if debug:
             _show_log()
 
+    @classmethod
+    def from_env(cls, **options: Any) -> "FloClient":
+        """Creates a client from the environment variables that the command line reads.
+
+        These are FLO_HOST (by default localhost:9000), FLO_NAMESPACE, FLO_TIMEOUT_MS, FLO_KEY,
+        FLO_KEY_FILE, FLO_CLUSTER_IDENTITY, FLO_TLS, FLO_TLS_CA, FLO_CLIENT_CERT and
+        FLO_CLIENT_CERT_KEY. `options` are arguments of the constructor, and override them. The
+        blocking client from this method connects at its first call, so a module can create it.
+
+        Raises InvalidEndpointError, ValidationError.
+
+        Example:
+            print(FloClient.from_env(namespace="orders").namespace)  # orders
+        """
+        return cls(**cast(dict[str, Any], client_arguments(options)))
+
     def with_namespace(self, name: str) -> "FloClient":
         """Returns a view with another default namespace, which shares this client's connections.
 
@@ -218,7 +235,7 @@ class FloClient:
             if link.connected:
                 await link.caller.kept.give_back()
         if self._link is link:
-            self._link, self._opening = None, asyncio.Lock()
+            self._drop_link()
             if not link.gone:
                 await link.close()
 
@@ -714,7 +731,7 @@ class FloClient:
 
     async def _open(self, wait_s: float | None) -> None:
         if self._link is not None and self._link.gone:
-            self._link, self._opening = None, asyncio.Lock()
+            self._drop_link()
         if self._link is not None:
             self._link.caller.home.check()
             return
@@ -724,6 +741,9 @@ class FloClient:
                 link = Link(self._settings)
                 await link.open(wait_s)
                 self._link = link
+
+    def _drop_link(self) -> None:
+        self._link, self._opening = None, asyncio.Lock()
 
     def _open_link(self) -> Link:
         link = self._origin._link

@@ -7,6 +7,7 @@ and expires at once.
 
 import asyncio
 import logging
+import os
 import secrets
 from collections.abc import Callable
 from math import inf
@@ -89,6 +90,10 @@ class Lock:
         self._key = key
         self._namespace, self._ttl_ms, self._wait_s, self._owner = terms
         self._usable_s = self._ttl_ms / 1000 * _USED_SHARE
+        self._reset()
+
+    def _reset(self) -> None:
+        self._process = os.getpid()
         self._turn = asyncio.Lock()
         """For those who share this object: its fields are about one holder."""
         self._line: _Line | None = None
@@ -98,6 +103,12 @@ class Lock:
         self._why = "it is not held"
         self._renewing: asyncio.Task[None] | None = None
         self._scope: asyncio.Timeout | None = None
+
+    def _leave_to_parent(self) -> None:
+        """A forked child does not hold what its parent holds, and must not release it."""
+        if self._process != os.getpid():
+            self._reset()
+            self._why = "a forked process does not inherit it"
 
     @property
     def key(self) -> str:
@@ -119,6 +130,7 @@ class Lock:
             async with client.lock("report") as lock:
                 lock.check()
         """
+        self._leave_to_parent()
         if monotonic() >= self._until_s:
             raise LockLostError(f"{self._key}: {self._why}")
 
@@ -138,6 +150,7 @@ class Lock:
                 await lock.release()
         """
         check_lock(self._key)
+        self._leave_to_parent()
         until_s = monotonic() + self._wait_s
         if not await _entered(self._turn, until_s):
             self._why = f"{self._owner} has it"
@@ -168,6 +181,7 @@ class Lock:
             await lock.acquire()
             print(await lock.release())  # True
         """
+        self._leave_to_parent()
         renewing, self._renewing = self._renewing, None
         if renewing is None:
             return False
@@ -192,6 +206,7 @@ class Lock:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
+        self._leave_to_parent()
         scope, self._scope = self._scope, None
         was_ended = False
         try:

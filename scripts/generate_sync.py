@@ -74,6 +74,9 @@ ANY_THREAD = {
 }
 """Plain methods that any thread may call; others are called in the loop's thread."""
 
+ONE_PROCESS = {"Transaction", "TransactionBlock"}
+"""Classes whose objects a forked child must not use once the parent has."""
+
 NO_TWIN = {"new_action_worker", "new_endpoint", "new_queue_worker", "new_stream_worker"}
 """Methods that give something which only works in an event loop."""
 
@@ -93,8 +96,8 @@ connection per node. It finds the leaders, reconnects, and retries calls within 
 retried write still runs exactly once.
 
 From `connect` to `close`, a separate thread holds its connections. Ctrl-C ends the waiting
-call, and leaves the client usable. In a thread that runs an event loop, and in a process
-that was forked after `connect`, calls raise WrongLoopError.
+call, and leaves the client usable. In a thread that runs an event loop, calls raise
+WrongLoopError. In a forked process, the first call opens connections for that process.
 
 Example:
     with FloClient("localhost:9000,localhost:9001") as client:
@@ -197,8 +200,17 @@ _CONTEXT_METHODS = """
 _MEMBER_INIT = """
     def __init__(self, wrapped: Async{name}, runner: Runner) -> None:
         self._wrapped = wrapped
-        self._runner = runner
+        self._runner = {runner}
 """
+
+_FROM_ENV = """
+    @classmethod
+{signature}
+{doc}
+        client = cls.__new__(cls)
+        client._wrapped = Async{name}.from_env(**options)
+        client._bind(Runner(client=client._wrapped, is_lazy=True))
+        return client"""
 
 Function: TypeAlias = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -235,7 +247,9 @@ class _Twin:
         name = f"{cls.name}[{variable}]" if variable else cls.name
         bases = f"(Generic[{variable}])" if variable else ""
         lines = [f"class {cls.name}{bases}:", _doc(self._docstring(cls), 1)]
-        lines += [self._root_init(methods)] if is_root else [_MEMBER_INIT.format(name=name)]
+        runner = "runner.pinned()" if cls.name in ONE_PROCESS else "runner"
+        member_init = _MEMBER_INIT.format(name=name, runner=runner)
+        lines.append(self._root_init(methods) if is_root else member_init)
         public = [each for each in methods if not each.name.startswith("_")]
         # In the class, `list` means a method of this name from there on.
         public.sort(key=lambda method: method.name == "list")
@@ -257,7 +271,7 @@ class _Twin:
         return (
             f"{self._signature(init)}\n{_doc(self._docstring(init), 2)}\n"
             f"        self._wrapped = Async{self.row.name}({_arguments(init.args)})\n"
-            "        self._bind(Runner())\n"
+            "        self._bind(Runner(client=self._wrapped))\n"
         )
 
     def _members(self, cls: ast.ClassDef) -> str:
@@ -288,6 +302,9 @@ class _Twin:
         if decorators == ["overload"]:
             self.used.add("overload")
             return f"\n    @overload\n{self._signature(method)} ..."
+        if method.name == "from_env":
+            doc = _doc(self._docstring(method), 2)
+            return _FROM_ENV.format(signature=self._signature(method), doc=doc, name=self.row.name)
         if decorators not in ([], ["property"]):
             raise GenerateError(f"{where} is decorated with {decorators}")
         lines = ["", *(f"    @{each}" for each in decorators), self._signature(method)]

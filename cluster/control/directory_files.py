@@ -24,7 +24,7 @@ from cluster.storage.sealed_files import (
     sync_directory,
     write_sealed,
 )
-from cluster.util.forks import forget, keep_from_children
+from flo._util.forks import forget, keep_from_children
 from flo._util.system import sync_file
 
 FOUNDING_FILE: Final = "founding.json"

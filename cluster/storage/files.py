@@ -12,7 +12,7 @@ import fcntl
 import os
 from typing import Protocol
 
-from cluster.util.forks import forget, keep_from_children
+from flo._util.forks import forget, keep_from_children
 from flo._util.system import allocate, sync_data, sync_file
 
 LOCK_NAME = "LOCK"

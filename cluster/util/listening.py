@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, cast
 
 from cluster.util.addresses import Address, is_every_interface
-from cluster.util.forks import forget, keep_from_children
+from flo._util.forks import forget, keep_from_children
 
 if TYPE_CHECKING:
     from collections.abc import Callable

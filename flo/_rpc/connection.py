@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, cast
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.tls import USE_TLS, handshake_problem, silent_end_advice
 from flo._rpc.transport import Channel, Expired, Lost, LostCallback, Moved, Reply
+from flo._util.forks import forget, keep_from_children
 from flo._util.happy_eyeballs import create_connection, own_addresses, stays_on_machine
 from flo._util.keepalive import keep_alive
 from flo.exceptions import (
@@ -111,6 +112,7 @@ class Connection(asyncio.Protocol):
         self._on_lost = on_lost
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
+        self._descriptor = -1
         self._replies: dict[int, asyncio.Future[Reply]] = {}
         self._long: dict[int, int] = {}
         """Lengths of requests that may exceed the server's frame limit, which it refuses without
@@ -236,6 +238,8 @@ class Connection(asyncio.Protocol):
         connected = cast("socket.socket | None", transport.get_extra_info("socket"))
         if connected is not None:
             keep_alive(connected)
+            self._descriptor = connected.fileno()
+            keep_from_children(self._descriptor)
         self._is_encrypted = transport.get_extra_info("sslcontext") is not None
         address = transport.get_extra_info("peername")
         if address:  # A socket pair has none.
@@ -284,6 +288,7 @@ class Connection(asyncio.Protocol):
             advice = silent_end_advice(is_encrypted=self._is_encrypted)
             self._lost = self._lost._replace(message=f"{self._lost.message}; {advice}")
         self._transport = None
+        forget(self._descriptor)
         self._closed.set()
         self._writable.set()
         self._progress.set()

@@ -51,8 +51,8 @@ class FloClient:
     retried write still runs exactly once.
 
     From `connect` to `close`, a separate thread holds its connections. Ctrl-C ends the waiting
-    call, and leaves the client usable. In a thread that runs an event loop, and in a process
-    that was forked after `connect`, calls raise WrongLoopError.
+    call, and leaves the client usable. In a thread that runs an event loop, calls raise
+    WrongLoopError. In a forked process, the first call opens connections for that process.
 
     Example:
         with FloClient("localhost:9000,localhost:9001") as client:
@@ -108,7 +108,26 @@ class FloClient:
             tracing=tracing,
             cluster_identity=cluster_identity,
         )
-        self._bind(Runner())
+        self._bind(Runner(client=self._wrapped))
+
+    @classmethod
+    def from_env(cls, **options: Any) -> "FloClient":
+        """Creates a client from the environment variables that the command line reads.
+
+        These are FLO_HOST (by default localhost:9000), FLO_NAMESPACE, FLO_TIMEOUT_MS, FLO_KEY,
+        FLO_KEY_FILE, FLO_CLUSTER_IDENTITY, FLO_TLS, FLO_TLS_CA, FLO_CLIENT_CERT and
+        FLO_CLIENT_CERT_KEY. `options` are arguments of the constructor, and override them. The
+        blocking client from this method connects at its first call, so a module can create it.
+
+        Raises InvalidEndpointError, ValidationError.
+
+        Example:
+            print(FloClient.from_env(namespace="orders").namespace)  # orders
+        """
+        client = cls.__new__(cls)
+        client._wrapped = AsyncFloClient.from_env(**options)
+        client._bind(Runner(client=client._wrapped, is_lazy=True))
+        return client
 
     def with_namespace(self, name: str) -> "FloClient":
         """Returns a view with another default namespace, which shares this client's connections.

@@ -34,7 +34,7 @@ class Transaction:
 
     def __init__(self, wrapped: AsyncTransaction, runner: Runner) -> None:
         self._wrapped = wrapped
-        self._runner = runner
+        self._runner = runner.pinned()
 
     @property
     def id(self) -> int:

@@ -25,7 +25,7 @@ class TransactionBlock:
 
     def __init__(self, wrapped: AsyncTransactionBlock, runner: Runner) -> None:
         self._wrapped = wrapped
-        self._runner = runner
+        self._runner = runner.pinned()
 
     def __enter__(self) -> Transaction:
         return Transaction(self._runner.run(self._wrapped.__aenter__()), self._runner)

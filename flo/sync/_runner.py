@@ -13,10 +13,13 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from contextlib import suppress
 from contextvars import copy_context
 from threading import Event, Lock, Thread
-from typing import Generic, TypeAlias, TypeVar
+from typing import Generic, TypeAlias, TypeVar, cast
+from weakref import WeakSet
 
+from flo._rpc.caller import timeout_s
 from flo._util.signals import watching
-from flo._util.system import new_event_loop
+from flo._util.system import after_fork, new_event_loop
+from flo.client import FloClient
 from flo.exceptions import NotConnectedError, WrongLoopError
 
 CLOSE_GRACE_S = 1.0
@@ -35,23 +38,47 @@ class Runner:
     """Runs coroutines for one client and the views of it.
 
     The thread lives from `open` to `close`. A view has a runner of its own, which neither starts
-    nor ends the thread.
+    nor ends the thread. With `is_lazy`, and in a forked child of a process in which the client was
+    open, the first call opens it.
     """
 
-    def __init__(self, origin: "Runner | None" = None) -> None:
+    def __init__(
+        self,
+        origin: "Runner | None" = None,
+        *,
+        client: FloClient | None = None,
+        is_lazy: bool = False,
+    ) -> None:
         # None and not itself: a cycle would keep a forgotten client until the next collection.
         self._origin = origin
+        self._client = client
+        self._is_lazy = is_lazy
+        self._opens_on_use = is_lazy
         self._lifecycle = Lock()
         self._openers = 0
         self._thread: LoopThread | None = None
+        if client is not None:
+            _runners.add(self)
 
     def view(self) -> "Runner":
         """A runner for a view of the client."""
         return Runner(self._origin or self)
 
+    def pinned(self) -> "PinnedRunner":
+        """A runner for an object that belongs to the first process that uses it."""
+        return PinnedRunner(self)
+
     def run(self, work: Work[_T]) -> _T:
         """What the coroutine gives or raises. Raises NotConnectedError, WrongLoopError."""
-        thread = (self._origin or self)._thread
+        root = self._origin or self
+        thread = root._thread
+        if (thread is None or not thread.opened) and root._opens_on_use:
+            try:
+                root._open(None)
+            except BaseException:
+                work.close()
+                raise
+            thread = root._thread
         if thread is None:
             work.close()
             what = "client" if self._origin is None else "client that this one is a view of"
@@ -60,19 +87,28 @@ class Runner:
 
     def call(self, function: Callable[[], _T]) -> _T:
         """What the function gives, called in the loop's thread when there is one."""
-        if (self._origin or self)._thread is None:
-            return function()
+        root = self._origin or self
+        if root._thread is None:
+            try:
+                return function()
+            except NotConnectedError:
+                if not root._opens_on_use:
+                    raise
         return self.run(_call(function))
 
     def iterate(self, items: AsyncGenerator[_T, None]) -> Iterator[_T]:
         """The items, one call for each."""
+        pinned = self.pinned()
         try:
-            while found := self.run(_next(items)):
+            while found := pinned.run(_next(items)):
                 yield found[0]
         finally:
-            # Forgotten later than the client, or by the thread of its loop: that ends it itself.
-            with suppress(NotConnectedError, WrongLoopError):
-                self.run(items.aclose())
+            if pinned.is_inherited:
+                _inherited.append(items)
+            elif (self._origin or self)._thread is not None:
+                # Forgotten later than the client, or by the thread of its loop: that ends it.
+                with suppress(NotConnectedError, WrongLoopError):
+                    self.run(items.aclose())
 
     def iterate_work(self, items: AsyncGenerator[_T, None]) -> Iterator[_T]:
         """The same; on SIGTERM the items end after the present one."""
@@ -83,32 +119,13 @@ class Runner:
         """Runs what opens the client; the thread stays when it succeeds."""
         if self._origin is not None:
             return self.run(work)
-        _refuse_in_loop(work)
-        self._forget_forked()
-        with self._lifecycle:
-            thread = self._thread
-            if thread is None:
-                try:
-                    thread = self._thread = LoopThread()
-                except BaseException:
-                    work.close()
-                    raise
-            self._openers += 1
-        try:
-            result = thread.run(work)
-            thread.opened = True
-            return result
-        finally:
-            with self._lifecycle:
-                self._openers -= 1
-                if not (thread.opened or self._openers):
-                    self._end(thread)
+        return cast(_T, self._open(work))
 
     def close(self, work: Work[None]) -> None:
         """Runs what closes the client, then ends the thread. Several threads may ask for it."""
         _refuse_in_loop(work)
-        self._forget_forked()
         with self._lifecycle:
+            self._opens_on_use = False
             thread = self._thread
             if thread is None:
                 # A view, or not open.
@@ -119,10 +136,39 @@ class Runner:
             finally:
                 self._end(thread)
 
-    def _forget_forked(self) -> None:
-        """After a fork the thread is the parent's, and so is whoever holds the lock."""
-        if self._thread is not None and self._thread.forked:
-            self._thread, self._lifecycle, self._openers = None, Lock(), 0
+    def _open(self, work: Work[object] | None) -> object:
+        """Without `work` it opens the client for a call, unless `close` has come first."""
+        _refuse_in_loop(work)
+        with self._lifecycle:
+            if work is None and not self._opens_on_use:
+                return None
+            thread = self._thread
+            if thread is None:
+                try:
+                    thread = self._thread = LoopThread()
+                except BaseException:
+                    if work is not None:
+                        work.close()
+                    raise
+            self._openers += 1
+        try:
+            result = thread.run(work or thread.connect(cast(FloClient, self._client)))
+            thread.opened = True
+            return result
+        finally:
+            with self._lifecycle:
+                self._openers -= 1
+                if not (thread.opened or self._openers):
+                    self._end(thread)
+
+    def _leave_to_parent(self) -> None:
+        """After a fork the thread is the parent's, and so is whoever holds a lock."""
+        thread, client = self._thread, cast(FloClient, self._client)
+        if thread is not None:
+            _inherited.append((thread, client._link))
+            self._opens_on_use |= thread.opened
+        self._thread, self._lifecycle, self._openers = None, Lock(), 0
+        client._drop_link()
 
     def _end(self, thread: "LoopThread") -> None:
         if self._thread is thread:
@@ -131,11 +177,51 @@ class Runner:
 
     def __del__(self) -> None:
         thread = self._thread
-        if thread is not None and not thread.forked:
-            warnings.warn(
-                "a blocking FloClient was not closed", ResourceWarning, stacklevel=2, source=self
-            )
+        if thread is not None:
+            if not self._is_lazy:
+                warnings.warn(
+                    "a blocking FloClient was not closed",
+                    ResourceWarning,
+                    stacklevel=2,
+                    source=self,
+                )
             thread.stop_soon()
+
+
+class PinnedRunner(Runner):
+    """Keeps a forked child from ending its parent's transaction, iterator or worker."""
+
+    def __init__(self, runner: Runner) -> None:
+        super().__init__(runner._origin or runner)
+        self._runner = runner
+        self._process = 0
+
+    @property
+    def is_inherited(self) -> bool:
+        return self._process not in (0, os.getpid())
+
+    def run(self, work: Work[_T]) -> _T:
+        if self.is_inherited:
+            work.close()
+            raise WrongLoopError(
+                "this transaction, iterator or worker belongs to the parent process: get a new one"
+                " from the client after the fork"
+            )
+        self._process = os.getpid()
+        return self._runner.run(work)
+
+
+_runners: WeakSet[Runner] = WeakSet()
+_inherited: list[object] = []
+"""Never freed: their finalizers would change the epoll set, which the parent shares."""
+
+
+def _forked() -> None:
+    for runner in _runners:
+        runner._leave_to_parent()
+
+
+after_fork(_forked)
 
 
 class LoopThread:
@@ -143,7 +229,7 @@ class LoopThread:
 
     def __init__(self) -> None:
         self.opened = False
-        self._process = os.getpid()
+        self._connecting: asyncio.Task[None] | None = None
         # Guards the two below; whoever posts into an empty list wakes the loop.
         self._lock = Lock()
         self._posted: list[Callable[[asyncio.AbstractEventLoop, Tasks], None]] = []
@@ -161,19 +247,15 @@ class LoopThread:
         if self._failure is not None:
             raise self._failure
 
-    @property
-    def forked(self) -> bool:
-        """Whether the thread belongs to the parent of this process: here it does not run."""
-        return self._process != os.getpid()
+    async def connect(self, client: FloClient) -> None:
+        """Threads that come at once share one attempt, so none waits for more than one timeout."""
+        if self._connecting is None or self._connecting.done():
+            within_s = timeout_s(client._settings.timeout_ms)
+            self._connecting = asyncio.create_task(client._open(within_s))
+        await asyncio.shield(self._connecting)
 
     def run(self, work: Work[_T]) -> _T:
         """What the coroutine gives or raises; it is cancelled when the wait is interrupted."""
-        if self.forked:
-            work.close()
-            raise WrongLoopError(
-                "this process was forked after the client was opened, and shares its connections"
-                " with the parent: make and open a client after the fork"
-            )
         _refuse_in_loop(work)
         job = Job(work)
         self._post(job)
@@ -309,12 +391,13 @@ async def _next(items: AsyncGenerator[_T, None]) -> tuple[_T] | None:
         return None
 
 
-def _refuse_in_loop(work: Work[_T]) -> None:
+def _refuse_in_loop(work: Work[object] | None) -> None:
     try:
         asyncio.get_running_loop()
     except RuntimeError:
         return
-    work.close()
+    if work is not None:
+        work.close()
     raise WrongLoopError(
         "a blocking call would stop the event loop of this thread: await flo.FloClient instead, or"
         " make the call in another thread with asyncio.to_thread"

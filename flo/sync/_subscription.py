@@ -23,7 +23,7 @@ class Subscription:
 
     def __init__(self, wrapped: AsyncSubscription, runner: Runner) -> None:
         self._wrapped = wrapped
-        self._runner = runner
+        self._runner = runner.pinned()
 
     def __enter__(self) -> "Subscription":
         self._runner.run(self._wrapped.__aenter__())

@@ -18,6 +18,7 @@ class FunctionWorker:
     def __init__(self, wrapped: AsyncFunctionWorker, runner: Runner) -> None:
         self._wrapped = wrapped
         self._runner = runner
+        self._pinned = runner.pinned()
 
     @property
     def id(self) -> str:
@@ -43,7 +44,7 @@ class FunctionWorker:
             worker.run()
         """
         with watching(signal.SIGTERM, signal.SIGINT):
-            self._runner.run(self._wrapped.run())
+            self._pinned.run(self._wrapped.run())
 
     def start(self) -> None:
         """Works until `stop`; then waits for the jobs and steps that have begun.
@@ -53,7 +54,7 @@ class FunctionWorker:
             worker.stop()  # or later, in another thread
             worker.start()
         """
-        self._runner.run(self._wrapped.start())
+        self._pinned.run(self._wrapped.start())
 
     def stop(self) -> None:
         """Takes nothing more. Any thread may call it.
@@ -69,7 +70,7 @@ class FunctionWorker:
         Example:
             client.new_worker(app).close()
         """
-        self._runner.run(self._wrapped.close())
+        self._pinned.run(self._wrapped.close())
 
     def __enter__(self) -> "FunctionWorker":
         return self

@@ -9,9 +9,11 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from textwrap import dedent
 
 import pytest
 
+from bench.harness.local_cluster import LocalCluster
 from cluster.testing import EmbeddedCluster, free_ports
 from flo import (
     CallFinished,
@@ -193,37 +195,208 @@ async def test_it_is_refused_where_it_would_stop_an_event_loop(endpoints: str) -
     await asyncio.to_thread(client.close)
 
 
-_FORK = """
-import os, sys, warnings
-from flo import WrongLoopError
+@pytest.fixture(scope="module")
+def node():
+    with LocalCluster(nodes=1, partitions=2) as cluster:
+        yield cluster.endpoints
+
+
+_FORKING = """
+import gc, multiprocessing, os, sys, threading, warnings
+import flo
 from flo.sync import FloClient
 
-client = FloClient(sys.argv[1], namespace="fork").connect()
-client.kv.put("a", b"1")
 warnings.simplefilter("ignore", DeprecationWarning)  # newer Pythons warn of forks beside threads
-child = os.fork()
-if not child:
+ends = []
+
+
+def observe(event):
+    if isinstance(event, flo.Disconnected):
+        ends.append(event)
+
+
+def in_child(work):
+    sys.stdout.flush()
+    if not (child := os.fork()):
+        work()
+        gc.collect()
+        client.close()
+        sys.exit(0)  # With all finalizers, and through the parent's blocks.
+    assert os.waitpid(child, 0)[1] == 0
+
+
+def error_of(work):
     try:
-        client.kv.get("a")
-    except WrongLoopError as error:
-        print("child:", error, flush=True)
-    client.close()
-    with FloClient(sys.argv[1], namespace="fork") as own:
-        print("own:", own.kv.get("a").value, flush=True)
-    client.connect()
-    print("opened again:", client.kv.get("a").value, flush=True)
-    client.close()
-    os._exit(0)
-_, status = os.waitpid(child, 0)
-print("parent:", status, client.kv.get("a").value)
-client.close()
+        work()
+    except flo.FloError as error:
+        return type(error).__name__
+
+
+client = FloClient(sys.argv[1], namespace=sys.argv[2], timeout_ms="50s", observer=observe)
+client.connect()
 """
 
 
-def test_after_a_fork_the_child_is_told_and_the_parent_goes_on(endpoints: str) -> None:
-    told, own, again, parent = run_program(_FORK, endpoints).splitlines()
-    assert "after the fork" in told
-    assert (own, again, parent) == ("own: b'1'", "opened again: b'1'", "parent: 0 b'1'")
+def run_forking(text, node, namespace):
+    """The lines that it prints. The parent must keep its connections."""
+    end = "\nclient.ping()\nassert not ends, ends\nclient.close()"
+    return run_program(_FORKING + dedent(text) + end, node, namespace).splitlines()
+
+
+def test_a_forked_child_reconnects_with_a_session_of_its_own(node):
+    # In the parent's session, the second child would get the stored answer of the first.
+    program = """
+        kv, view = client.kv, client.with_namespace(sys.argv[2])
+        print(kv.incr("n").value)
+        in_child(lambda: print(client.is_connected, kv.incr("n").value, client.is_connected))
+        in_child(lambda: print(client.interrupt(), view.kv.incr("n").value))
+        in_child(lambda: in_child(lambda: print(kv.incr("n").value)))
+        in_child(lambda: print(client.connect().kv.incr("n").value))
+        in_child(lambda: print(client.close(), error_of(client.ping)))
+        print(kv.incr("n").value)
+    """
+    printed = run_forking(program, node, "fork")
+    assert printed == ["1", "False 2 True", "None 3", "4", "5", "None NotConnectedError", "6"]
+
+
+def test_a_client_that_was_closed_before_the_fork_stays_closed(node):
+    program = """
+        closed = FloClient(sys.argv[1]).connect()
+        closed.close()
+        in_child(lambda: print(error_of(closed.ping), error_of(FloClient(sys.argv[1]).ping)))
+    """
+    assert run_forking(program, node, "closed") == ["NotConnectedError NotConnectedError"]
+
+
+def test_forks_while_other_threads_call(node):
+    program = """
+        def add(_=None):
+            client.entities.append("one", "added")
+            return client.kv.incr("n").value
+
+        def use():
+            while not stop.is_set():
+                seen.append(add())
+
+        stop, seen = threading.Event(), [add()]
+        threads = [threading.Thread(target=use) for _ in range(4)]
+        for thread in threads:
+            thread.start()
+        with multiprocessing.get_context("fork").Pool(2, maxtasksperchild=1) as pool:
+            seen += pool.map(add, range(10), chunksize=1)
+        stop.set()
+        for thread in threads:
+            thread.join()
+        print(sorted(seen) == list(range(1, len(seen) + 1)))
+    """
+    assert run_forking(program, node, "busy") == ["True"]
+
+
+def test_a_forked_child_leaves_locks_transactions_and_messages_to_its_parent(node):
+    program = """
+        client.queue.enqueue("q", b"1")
+        messages = client.queue.consume("q")
+        next(messages)
+
+        def child():
+            print(error_of(lock.check), lock.acquire(), error_of(txn.commit))
+            print(error_of(lambda: next(messages)))
+
+        def child_that_ends():
+            client.ping()
+            messages.close()
+            print(lock.release())
+
+        with client.lock("l", "10m", wait=0) as lock, client.kv.begin("k") as txn:
+            txn.put("k", b"1")
+            for work in (child, child_that_ends):
+                if not (pid := os.fork()):
+                    work()
+                    sys.stdout.flush()
+                    os._exit(0)
+                os.waitpid(pid, 0)
+            print(client.lock("l", wait=0).acquire(), client.kv.get("k"))
+            print(client.queue.dequeue("q", 1).messages, flush=True)
+            txn.commit()
+        messages.close()
+        in_child(lambda: print(lock.acquire(), lock.release()))
+    """
+    assert run_forking(program, node, "held") == [
+        *("LockLostError False WrongLoopError", "WrongLoopError", "False"),
+        *("False None", "[]", "True True"),
+    ]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_a_forked_child_does_not_keep_its_parents_connections_open(node):
+    program = """
+        def connections():
+            with open("/proc/self/net/tcp") as table:
+                tcp = {f"socket:[{line.split()[9]}]" for line in table}
+            links = [each.path for each in os.scandir("/proc/self/fd")]
+            return len(tcp & {os.path.basename(os.path.realpath(each)) for each in links})
+
+        print(connections())
+        in_child(lambda: print(connections()))
+    """
+    in_parent, in_child = map(int, run_forking(program, node, "sockets"))
+    assert in_child < in_parent
+
+
+def test_a_client_from_the_environment_connects_at_first_use(node, monkeypatch):
+    monkeypatch.setenv("FLO_HOST", node)
+    monkeypatch.setenv("FLO_NAMESPACE", "lazy")
+    uses = [
+        lambda client: client.kv.incr("n"),
+        lambda client: client.with_namespace("other").kv.get("n"),
+        lambda client: list(client.export("lazy")),
+        lambda client: client.kv.resume(client.kv.begin("k").id).rollback(),
+        lambda client: client.subscribe("order.*").__enter__(),
+        lambda client: client.lock("l", ttl=1).acquire(),
+        lambda client: client.queue.enqueue("q", b"1"),
+        lambda client: next(client.queue.consume("q")),
+    ]
+    for use in uses:
+        client = FloClient.from_env()
+        assert not client.is_connected
+        use(client)
+        assert client.is_connected
+        client.close()
+        with pytest.raises(NotConnectedError):
+            client.ping()
+    client = FloClient.from_env()
+    with ThreadPoolExecutor(8) as pool:
+        counts = pool.map(lambda _: client.kv.incr("n").value, range(8))
+        assert sorted(counts) == list(range(2, 10))
+    client.close()
+
+
+def test_a_first_use_that_fails_is_tried_again(monkeypatch):
+    (port,) = free_ports(1)
+    monkeypatch.setenv("FLO_HOST", f"127.0.0.1:{port}")
+    client = FloClient.from_env(timeout_ms=50)
+    before = threading.active_count()
+    for _ in range(2):
+        with pytest.raises(ConnectionFailedError, match=str(port)):
+            client.kv.get("a")
+    assert threading.active_count() == before
+
+
+def test_a_program_with_a_module_level_client_forks_and_ends_without_a_warning(node):
+    program = """
+        import os, sys, warnings
+        os.environ.update(FLO_HOST=sys.argv[1], FLO_NAMESPACE="module")
+        warnings.simplefilter("ignore", DeprecationWarning)
+        from flo.sync import FloClient
+
+        client = FloClient.from_env()
+        for _ in range(2):  # Before and after the parent's first use.
+            if not os.fork():
+                sys.exit(print(client.kv.incr("n").value))
+            os.wait()
+            print(client.kv.incr("n").value, flush=True)
+    """
+    assert run_program(dedent(program), node).split() == ["1", "2", "3", "4"]
 
 
 _EXIT = """

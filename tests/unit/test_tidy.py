@@ -143,8 +143,10 @@ def test_nothing_is_pickled() -> None:
         assert not imported(tree) & {"pickle", "marshal", "shelve"}, path
 
 
-def test_only_command_lines_read_the_environment() -> None:
+def test_only_command_lines_and_from_env_read_the_environment() -> None:
     for path, tree in trees():
+        if path == ROOT / "flo" / "_rpc" / "environment.py":
+            continue
         if path.is_relative_to(ROOT / "flo" / "cli") or path.is_relative_to(ROOT / "bench"):
             continue
         reads = [

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from cluster.util.addresses import Address, is_every_interface
-from cluster.util.forks import forget, keep_from_children
+from flo._util.forks import forget, keep_from_children
 
 if TYPE_CHECKING:
     from cluster.util.clock import Clock

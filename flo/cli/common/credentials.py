@@ -1,14 +1,15 @@
 """How a command gets in: its API key or the cluster's secret, and TLS."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from flo._rpc.auth import checked_key
+from flo._rpc.credentials import context_of_files, key_from, key_in_file, read_key_file
 from flo._rpc.endpoints import asks_for_tls, parse_endpoints
-from flo._util.api_keys import ROOT_PREFIX, looks_like_key, root_key_of_file
+from flo._util.api_keys import ROOT_PREFIX, root_key_of_file
 from flo._util.happy_eyeballs import own_addresses
-from flo._util.key_files import FILE_BYTES_MAX, SECRET_LENGTH_MIN, read_lines
+from flo._util.key_files import SECRET_LENGTH_MIN
 from flo.cli.config.errors import ConfigurationError
 from flo.cli.config.load import Configuration
 from flo.cli.config.table import KEY_ENVIRONMENT
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 
 KEY_FLAG, KEY_FILE_FLAG, SECRET_FLAG = "--key", "--key-file", "--secret-file"
 SECRET_ENVIRONMENT = "FLO_SECRET_FILE"
+_TLS_FLAGS = ("--tls-ca", "--tls-cert", "--tls-key")
 _STAYS_HERE = (
     "the cluster's secret is not sent to another machine without TLS, and {host} is not this one:"
     " run the command on a node's machine with its address, or give --tls or an API key"
@@ -35,26 +37,8 @@ class TlsFiles:
 
     def context(self) -> "SSLContext":
         """Raises ConfigurationError."""
-        import ssl
-
-        try:
-            context = ssl.create_default_context(cafile=self.ca)
-        except OSError as error:
-            why = "it has no PEM certificate" if isinstance(error, ssl.SSLError) else error.strerror
-            raise ConfigurationError(f"cannot use --tls-ca {self.ca}: {why}") from error
-        try:
-            if self.certificate is not None:
-                # Without a password, OpenSSL would ask for one on the terminal.
-                context.load_cert_chain(self.certificate, self.key, password="")
-        except OSError as error:
-            why = error.strerror
-            if isinstance(error, ssl.SSLError):
-                why = "a PEM certificate and its private key without a password are needed"
-            files = f"--tls-cert {self.certificate}" + f" with --tls-key {self.key}" * bool(
-                self.key
-            )
-            raise ConfigurationError(f"cannot use {files}: {why}") from error
-        return context
+        with _as_configuration_error():
+            return context_of_files(self.ca, self.certificate, self.key, _TLS_FLAGS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +84,8 @@ def credentials_of(
 
 def key_of_secret_file(path: str, source: str) -> str:
     """The key with all rights. Raises ConfigurationError, which names the `source` of the path."""
-    secret = _read(path, source).strip()
+    with _as_configuration_error():
+        secret = read_key_file(path, source).strip()
     if len(secret) < SECRET_LENGTH_MIN:
         raise ConfigurationError(
             f"{path} is no cluster's secret: it has fewer than {SECRET_LENGTH_MIN} bytes [{source}]"
@@ -109,18 +94,8 @@ def key_of_secret_file(path: str, source: str) -> str:
 
 
 def _key_in_file(path: str, source: str) -> str | None:
-    keys, comments = read_lines(_read(path, source))
-    if len(keys) > 1:
-        raise ConfigurationError(
-            f"{path} has {len(keys)} lines that are no comments: keep the one with the API key, and"
-            f" begin the others with # [{source}]"
-        )
-    text = b" ".join(keys or comments).decode(errors="replace")
-    if not keys and " " in text:
-        raise ConfigurationError(
-            f"{path} has only comments: put the API key on a line of its own [{source}]"
-        )
-    return _checked(text, f"{source}: {path}")
+    with _as_configuration_error():
+        return key_in_file(path, source)
 
 
 def _secret_key(path: str, source: str, host: str, tls: TlsFiles | None) -> str:
@@ -150,20 +125,13 @@ def _tls_files(chosen: Configuration, host: str) -> TlsFiles | None:
 
 
 def _checked(key: str, source: str) -> str | None:
+    with _as_configuration_error():
+        return key_from(key, source)
+
+
+@contextmanager
+def _as_configuration_error() -> Iterator[None]:
     try:
-        return checked_key(key)
+        yield
     except ValidationError as error:
-        raise ConfigurationError(f"{error} [{source}]") from error
-
-
-def _read(path: str, source: str) -> bytes:
-    try:
-        with open(path, "rb") as file:
-            content = file.read(FILE_BYTES_MAX + 1)
-    except OSError as error:
-        # A key in the place of its file must not get into a log.
-        shown = "the file" if looks_like_key(path) else path
-        raise ConfigurationError(f"cannot read {shown}: {error.strerror} [{source}]") from None
-    if len(content.strip()) > FILE_BYTES_MAX:
-        raise ConfigurationError(f"{path} is longer than {FILE_BYTES_MAX} bytes [{source}]")
-    return content
+        raise ConfigurationError(str(error)) from error

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from weakref import WeakValueDictionary
 
+from flo._util.system import after_fork
 from flo.exceptions import (
     ConflictError,
     FloError,
@@ -62,6 +63,9 @@ class _Door:
 
 _doors: WeakValueDictionary[tuple[Gateway, str], _Door] = WeakValueDictionary()
 _sequences: WeakValueDictionary[Gateway, Sequences] = WeakValueDictionary()
+# The appends that hold their locks go on only in the parent.
+after_fork(_doors.clear)
+after_fork(_sequences.clear)
 
 
 async def append(
