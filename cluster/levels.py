@@ -82,6 +82,12 @@ LEVELS: tuple[Level, ...] = (
         " keep failed runs longer, and limit lost leases; a release may block its run, and an"
         " order unblocks it.",
     ),
+    Level(
+        16,
+        "0.13.0",
+        "Runs keep their idempotency key, headers and scheduled time; a deferred LEAVE spares the"
+        " call of a run that has continued as new.",
+    ),
 )
 """All levels that this program knows, in order."""
 
@@ -117,6 +123,9 @@ MEMBERS: Final = 14
 
 DEPLOYS: Final = 15
 """From this level on runs can be blocked, continue as new, and compensate when they are stopped."""
+
+ORIGINS: Final = 16
+"""From this level on a run keeps its *origin*: idempotency key, headers and scheduled time."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

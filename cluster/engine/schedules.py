@@ -90,7 +90,8 @@ async def serve(work: Work) -> RunReport:
         else:
             memo = memo._replace(last_ms=slot_ms)
             run_id = run_of_slot(gateway, function, slot_ms)
-            posts = (RunStart(gateway.namespace, run_id, function, stored.schedule.input),)
+            data = stored.schedule.input
+            posts = (RunStart(gateway.namespace, run_id, function, data, scheduled_ms=slot_ms),)
     if task.failures > 1:
         # Only a step resets the count, and this run makes none: it would stay a suspect for good.
         posts += restart(gateway.namespace, task.run, b"the schedule works again")

@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 from cluster.gate import refusals
 from cluster.gate.counts import DOORS, NOT_TIMED, OWN
 from cluster.gate.refusals import RESERVED_PREFIXES
+from cluster.levels import ORIGINS
 from cluster.primitives.kv.kept import COUNTER
 from cluster.primitives.kv.queries import MGET
+from cluster.primitives.runs.operations import WITH_LATER_FIELDS
 from cluster.primitives.table import READS, topics_of
 from cluster.primitives.transfer.export_queries import EXPORT
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS
@@ -19,6 +21,7 @@ from cluster.services.action_calls import ActionCalls
 from cluster.services.authorization import Confinement
 from cluster.services.import_calls import code_of_import, refuse_import, refuse_page
 from cluster.services.key_calls import KeyCalls
+from cluster.services.later_fields import falling_back, has_later_fields, without_later_fields
 from cluster.services.listings import Listings
 from cluster.services.namespace_calls import NamespaceCalls
 from cluster.services.relay import Blocked, Relay, ignore
@@ -190,6 +193,12 @@ class Router:
             route = self._routes[door][request]
         except KeyError:
             route = self._new_route(door, request)
+        operation, tally = route.operation, route.tally
+        if route.may_have_later_fields and has_later_fields(ask):
+            if self._describe.level() < ORIGINS:
+                return self.run(without_later_fields(ask), done)
+            operation = WITH_LATER_FIELDS.get(request, operation)
+            done = falling_back(self.run, ask, done)
         if route.is_audited and self._keys is not None:
             done = self._keys.audit.watching(ask, done)
         if ask.caller is not None and ask.caller.grant.everywhere < WRITE:
@@ -197,7 +206,6 @@ class Router:
             if confined is None:
                 return None
             done = confined
-        operation, tally = route.operation, route.tally
         if operation is None:
             began = NOT_TIMED if getattr(ask.body, "wait_ms", 0) else monotonic()
             return self._others.get(request, _not_served)(ask, Counting(done, tally, began))

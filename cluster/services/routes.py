@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.gate.needs import AUDITED
 from cluster.primitives.operation import to_answer
 from cluster.primitives.table import REQUESTS
+from cluster.services.later_fields import MAY_HAVE_LATER_FIELDS
 from flo.wire.routing import partition_of
 from flo.wire.status import Refusal
 
@@ -23,11 +24,12 @@ _NAME_BYTES_MAX: Final = 128
 class Route:
     """One type of request through one door."""
 
-    __slots__ = ("is_audited", "operation", "tally")
+    __slots__ = ("is_audited", "may_have_later_fields", "operation", "tally")
 
     def __init__(self, request: type, tally: Tally) -> None:
         self.tally = tally
         self.is_audited = request in AUDITED
+        self.may_have_later_fields = request in MAY_HAVE_LATER_FIELDS
         self.operation: Operation | None = REQUESTS.get(request)
         """None unless the request is one call of one partition."""
 

@@ -25,6 +25,7 @@ from flo.wire.messages.run_ids import ID_BYTES, derived_id, format_id, new_id
 from flo.wire.messages.workflow import OWN_KEY, WorkflowStart, WorkflowText
 from flo.wire.messages.workflow_terms import function_name
 from flo.wire.run_terms import NAME_BYTES_MAX, Order
+from flo.wire.runs.action_runs import kept_key
 from flo.wire.runs.workflow_runs import id_in, name_value, shown_id
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -55,7 +56,7 @@ def start(relay: Relay, body: WorkflowStart, chance: int) -> Script[Answer]:
     else:
         run = derived_id(slot, namespace, function, key)
     request = RunStart(namespace, run, function, body.input or b"{}")._replace(
-        labels=labels, version=version.serial
+        labels=labels, version=version.serial, key=kept_key(key)
     )
     known: bytes | None = None
     if name is None:

@@ -6,6 +6,7 @@ from typing import Any, cast
 
 from flo._export.fields import Choice, Document, Field, Malformed, Number, Text
 from flo.wire import run_terms as terms
+from flo.wire.errors import ProtocolError
 from flo.wire.limits import NAMESPACE_BYTES_MAX, TTL_MS_MAX, U8_MAX, U32_MAX
 from flo.wire.messages.engine_terms import SYSTEM_KEY_BYTES_MAX, home_of, system_key
 from flo.wire.messages.export import Field as Value
@@ -17,10 +18,11 @@ from flo.wire.messages.export_runs import (
     TIME_MS_MAX,
     WholeRun,
 )
-from flo.wire.messages.run import Settings
+from flo.wire.messages.run import Headers, Settings
 from flo.wire.messages.run_edits import EDITED_BYTES_MAX
 from flo.wire.messages.run_ids import format_id, parse_id
 from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, RunState
+from flo.wire.runs.run_shapes import HEADERS
 
 
 class _Name(Text):
@@ -94,6 +96,23 @@ class _Labels:
 
     def read(self, document: Document) -> tuple[bytes, ...]:
         return tuple(cast(bytes, row[0]) for row in self._list.read(document))
+
+
+class _Headers:
+    names = ("headers",)
+
+    def __init__(self) -> None:
+        name, value = (_text(each, terms.HEADERS_BYTES_MAX) for each in ("name", "value"))
+        self._list = _List("headers", terms.HEADERS_MAX, name, value)
+
+    def write(self, document: Document, value: Value) -> None:
+        self._list.write(document, cast(Headers, value))
+
+    def read(self, document: Document) -> Headers:
+        try:
+            return cast(Headers, HEADERS.read(self._list.read(document), "'headers'"))
+        except ProtocolError as error:
+            raise Malformed(error.refusal.message) from error
 
 
 class _CancelOn:
@@ -190,6 +209,11 @@ _RUN: tuple[Field, ...] = (
     *(*_numbers(STEPS_MAX, "wakes_after"), _text("memo", terms.MEMO_BYTES_MAX)),
     *(_text("output", DATA_BYTES_MAX), _text("outcome"), _text("error", TEXT_BYTES_MAX)),
     Text("input", DATA_BYTES_MAX),
+    *(
+        _text("idempotency_key", terms.KEY_BYTES_MAX),
+        _Headers(),
+        *_numbers(TIME_MS_MAX, "scheduled_ms"),
+    ),
 )
 _STEP: tuple[Field, ...] = (
     *(_text("id", terms.STEP_ID_BYTES_MAX), _text("name")),
@@ -215,7 +239,8 @@ def run_document(parts: list[Row]) -> Document:
     head, steps = whole.head, whole.steps[: whole.head.steps]
     if head.state == RunState.WAITING and any(step.order > head.order for step in steps):
         head = head._replace(state=int(RunState.READY), wakes_after=0)
-    document = {"type": "run", **_write(_RUN, (*parts[0][1:5], *head[:-2], whole.input))}
+    values = (*parts[0][1:5], *head[:-2], whole.input, *(whole.origin or (b"", (), 0)))
+    document = {"type": "run", **_write(_RUN, values)}
     lists: list[Sequence[Sequence[Any]]] = [whole.messages, whole.notes, steps]
     for kind, items in zip(_LISTS.values(), lists, strict=True):
         kind.write(document, items)
@@ -224,11 +249,12 @@ def run_document(parts: list[Row]) -> Document:
 
 def run_parts(document: Document) -> list[Row]:
     """The parts of a run. Raises Malformed."""
-    *fields, data = _read(_RUN, document, _KNOWN)
+    *fields, data, key, headers, scheduled_ms = _read(_RUN, document, _KNOWN)
+    origin = (key, headers, scheduled_ms) if key or headers or scheduled_ms else ()
     of = fields[:4]
     parts: list[Row] = [(int(Kind.RUN), *fields)]
     parts += [(kind, *of, *item) for kind, items in _LISTS.items() for item in items.read(document)]
-    parts.append((int(Kind.RUN_INPUT), *of, data))
+    parts.append((int(Kind.RUN_INPUT), *of, data, *origin))
     flaw = WholeRun(parts).flaw()
     if flaw:
         raise Malformed(flaw)

@@ -16,7 +16,7 @@ MEMO_BYTES_MAX: Final = 64 << 10
 REPORT_BYTES_MAX: Final = DATA_BYTES_MAX + (96 << 10)
 """For an encoded report or commit, which must fit in a frame."""
 RUN_BYTES_MAX: Final = 16 << 20
-"""For the input, steps and untaken messages of a run together."""
+"""For the input, key, headers, steps and untaken messages of a run together."""
 STEPS_MAX: Final = 10_000
 WAITS_MAX: Final = 1000
 """Open waits of a run."""
@@ -34,6 +34,13 @@ LABELS_MAX: Final = 16
 WORKER_LABELS_MAX: Final = 256
 LABEL_SETS_MAX: Final = 256
 """Different sets of labels among the unfinished runs of a function."""
+KEY_BYTES_MAX: Final = 4095
+"""For the idempotency key that a run keeps. The longer key of an action or a workflow is cut."""
+HEADERS_MAX: Final = 32
+HEADERS_BYTES_MAX: Final = 8 << 10
+"""For the names and values of a run's headers together."""
+SHORT_ERROR_BYTES_MAX: Final = 256
+"""For an error in a listing. A longer one is cut."""
 DEFAULT_PRIORITY: Final = 10
 HISTORY_MAX: Final = 10_000
 """A run of the engine keeps so many notes, as they are its history."""

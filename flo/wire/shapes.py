@@ -143,6 +143,20 @@ class Pair(Shape):
         return self.first.read(items[0], field), self.second.read(items[1], field)
 
 
+class BlobPairs(Shape):
+    """At most `most` names with values, which have at most `bytes_max` bytes together."""
+
+    def __init__(self, most: int, bytes_max: int) -> None:
+        self.pairs = Many(Pair(Blob(1, bytes_max), Blob(0, bytes_max)), most)
+        self.bytes_max = bytes_max
+
+    def read(self, value: object, field: str) -> object:
+        pairs: Any = self.pairs.read(value, field)
+        size: int = sum([len(pair[0]) + len(pair[1]) for pair in pairs])
+        check_range(f"bytes of {field}", size, least=0, most=self.bytes_max)
+        return pairs
+
+
 class Record(Shape):
     """A named tuple, with a shape for each field. The last `later` fields may all be missing."""
 
@@ -157,11 +171,12 @@ class Record(Shape):
 
     def read(self, value: object, field: str) -> object:
         items, shapes, names = items_of(value, field), self.shapes, self.names
-        if len(items) != len(shapes):
-            items += self.defaults
-            if len(items) != len(shapes):
-                raise _wrong(field, f"a list of {len(shapes)} fields")
+        is_short = len(items) != len(shapes)
+        if is_short and len(items) + len(self.defaults) != len(shapes):
+            raise _wrong(field, f"a list of {len(shapes)} fields")
         fields = [shapes[at].read(items[at], names[at]) for at in range(len(items))]
+        if is_short:
+            fields += self.defaults
         return build(self.kind, tuple(fields))
 
 

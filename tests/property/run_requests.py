@@ -11,6 +11,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
 from flo.wire.messages.engine import FunctionRule, SystemChange, SystemCommit
 from flo.wire.messages.engine_terms import ANNOUNCE
+from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run_rules import Rules
 from flo.wire.messages.run_sagas import COMPENSATES
@@ -19,6 +20,7 @@ from flo.wire.run_terms import Next, RunState, StepKind
 
 _NAMES = (b"f", b"f", b"f\x00", b"\xff" * terms.NAME_BYTES_MAX)
 _LABELS = (b"a=1", b"\xfe" * terms.NAME_BYTES_MAX)
+_HEADERS = ((), ((b"a", b""), (b"a", b"1")), ((b"\xff", bytes(terms.HEADERS_BYTES_MAX - 1)),))
 _IDS = [bytes([byte]) * 16 for byte in (*range(23), 255)]
 _KEYS = (b"a", b"b", b"c", b"\xff" * 4000)
 
@@ -34,11 +36,12 @@ class Requests(Random):
         return self.pick(*common, *others)()
 
     def read(self):
+        page = (self.pick(0, U64_MAX), 2, *self.filter())
         return self.pick(
             wire.RunGet(*self.target(), self.step_number(), self.flag(), self.pick(None, 1)),
             wire.RunAwait(*self.target()),
-            wire.RunList(*self.home(), self.name(), self.randrange(256), self.pick(0, U64_MAX), 2),
-            wire.RunList(*self.home(), self.name(), terms.OF_BLOCKED, self.pick(0, U64_MAX), 2),
+            wire.RunList(*self.home(), self.name(), self.randrange(256), *page),
+            wire.RunList(*self.home(), self.name(), terms.OF_BLOCKED, *page),
             wire.FunctionList(*self.home(), self.pick(b"", b"f"), self.pick(b"", *_NAMES), 1),
         )
 
@@ -62,7 +65,15 @@ class Requests(Random):
         what = (self.namespace(), self.choice(_IDS), self.name(), self.data())
         labels = self.some(lambda: self.choice(_LABELS))
         delay_ms, version = self.rarely(self.ms(), 0), self.pick(0, 1, U32_MAX)
-        return wire.RunStart(*what, delay_ms, self.pick(0, 255), labels, version)
+        return wire.RunStart(*what, delay_ms, self.pick(0, 255), labels, version, *self.origin())
+
+    def origin(self):
+        key, headers = self.pick(b"", b"k", b"\xff" * terms.KEY_BYTES_MAX), self.choice(_HEADERS)
+        return self.pick((), (key, headers, self.pick(0, 1, TIME_MS_MAX)))
+
+    def filter(self):
+        labels, since_ms = self.some(lambda: self.choice(_LABELS)), self.pick(0, 1, U64_MAX)
+        return self.pick((), (labels, since_ms, self.pick(0, 1, U64_MAX), self.flag()))
 
     def take(self):
         served = tuple(wire.Served(name, self.pick(None, 1, U32_MAX)) for name in _NAMES)

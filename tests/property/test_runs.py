@@ -3,14 +3,18 @@
 import pytest
 
 from bench.chaos.loads.run_audit import audit
+from cluster.gate.ask import Ask, Asker
 from cluster.levels import NEWEST
 from cluster.partition.replica import Replica
+from cluster.primitives.runs import rows
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
+from cluster.primitives.runs.operations import WITH_LATER_FIELDS
 from cluster.primitives.runs.posts import read_batch, read_count, read_targets
 from cluster.primitives.table import REQUESTS, is_command, is_read, new_machine
 from cluster.primitives.transfer.export_runs import export_runs
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
 from cluster.primitives.view import View
+from cluster.services.later_fields import has_later_fields
 from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.admin.export import unpack_rows
 from flo.wire.errors import ProtocolError
@@ -76,6 +80,8 @@ def admitted(requests, partition):
             body = codec.decode_request(codec.encode_request(request), VALUE_BYTES_MAX_DEFAULT)
         except ProtocolError:
             continue
+        if type(body) in WITH_LATER_FIELDS and has_later_fields(Ask(body, None, Asker())):
+            operation = WITH_LATER_FIELDS[type(body)]
         if operation.early is None or operation.early(body) is None:
             calls.append((operation, operation.arguments(body)))
     return calls
@@ -133,24 +139,29 @@ def follow(rng, leader, store):
     replica.close()
 
 
+def births(txn):
+    return {(run.namespace, run.id): rows.need(txn, run, rows.BIRTH) for run in runs_of(txn)}
+
+
 def imported(leader):
     """A new partition with the functions and runs of this one."""
     copy, place, number = Leader(leader.number), b"", 0
     while place is not None:
         args = (b"", b"", place, 1000, leader.number, PARTITIONS)
         _, page, place = leader.query(export_runs, args)
-        rows = []
+        parts = []
         for row in unpack_rows(page):
             number = 0 if row[0] in (Kind.FUNCTION, Kind.SYSTEM, Kind.RUN) else number + 1
-            rows.append((number, row[:-2] if row[0] == Kind.RUN else row))
-        for at in range(0, len(rows), 500):
-            [result] = copy.run((IMPORT_RUNS, *NO_SESSION, 1, 0, rows[at : at + 500]))
+            parts.append((number, row[:-2] if row[0] == Kind.RUN else row))
+        for at in range(0, len(parts), 500):
+            [result] = copy.run((IMPORT_RUNS, *NO_SESSION, 1, 0, parts[at : at + 500]))
             assert REFUSED not in result[1]
     before, after = (
         sorted((it.id, it.namespace, it.steps, it.messages, it.nbytes) for it in each.look(audit))
         for each in (leader, copy)
     )
     assert before == after
+    assert copy.look(births) == leader.look(births)
     copy.now_ms = leader.now_ms
     while copy.run(bring_back([], flags=IMPORT_FINISH))[0][2]:
         pass

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from flo.wire import OP_OF_REQUEST, ProtocolError
 from flo.wire.limits import cut_text
 from flo.wire.messages.labels import offered_labels, wanted_labels
-from flo.wire.messages.run import FunctionInfo, RunDetails, RunSummary
+from flo.wire.messages.run import FunctionInfo, RunDetails, RunPage, RunSummary, Task
 from flo.wire.messages.run_ids import (
     derived_id,
     format_id,
@@ -112,14 +112,14 @@ def damaged(value: object) -> Iterator[object]:
             yield from ((*value[:at], other, *value[at + 1 :]) for other in damaged(part))
 
 
-WITH_A_LATER_FIELD = FunctionInfo | RunDetails | RunSummary
+LATER_FIELDS = {FunctionInfo: 1, RunDetails: 3, RunPage: 1, RunSummary: 3, Rules: 2, Task: 3}
 
 
 def begins_as(read: object, sent: object) -> bool:
     """Whether both are equal, but for last fields that an earlier release does not send."""
     if not isinstance(read, tuple) or not isinstance(sent, tuple):
         return pack(read) == pack(sent)
-    later = 2 if isinstance(read, Rules) else isinstance(read, WITH_A_LATER_FIELD)
+    later = LATER_FIELDS.get(type(read), 0)
     return 0 <= len(read) - len(sent) <= later and all(map(begins_as, read, sent))
 
 

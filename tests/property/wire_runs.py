@@ -46,7 +46,9 @@ U8, U16, U32, U64 = (upto((1 << bits) - 1) for bits in (8, 16, 32, 64))
 MS, WAIT, STEP = upto(TTL_MS_MAX), upto(300_000), upto(10_000)
 LIMIT = st.integers(1, 1000)
 
-_START = st.builds(run.RunStart, NS, RUN, NAME, DATA, MS, U8, few(NAME), U32)
+_ORIGIN = st.just((b"", (), 0)) | st.tuples(DATA, few(st.tuples(NAME, DATA)), upto(2**46))
+_PLAIN_START = st.tuples(NS, RUN, NAME, DATA, MS, U8, few(NAME), U32)
+_START = st.builds(lambda plain, origin: run.RunStart(*plain, *origin), _PLAIN_START, _ORIGIN)
 _SEND = st.builds(run.RunSend, NS, RUN, NAME, DATA)
 _ORDER = st.builds(run.RunOrder, NS, RUN, upto(4), maybe(STEP), DATA)
 _KEYS = st.tuples(NS, NAME)
@@ -113,7 +115,7 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     RedisWrite: st.builds(RedisWrite, NS, U16, upto(15), DATA, few(st.tuples(NAME, U64))),
     RedisTake: st.builds(RedisTake, NS, U16, upto(15), DATA, WAIT),
     RedisAwait: st.builds(RedisAwait, NS, U16, upto(15), DATA, WAIT),
-    run.RunList: st.builds(run.RunList, NS, U16, NAME, U8, U64, LIMIT),
+    run.RunList: st.builds(run.RunList, NS, U16, NAME, U8, U64, LIMIT, few(NAME), U64, U64, FLAG),
     run.Commit: st.builds(run.Commit, NS, U16, _EXPECTED, few(_CHANGE), _POSTS),
     run.TxnCommitPosts: st.builds(run.TxnCommitPosts, NS, U64, _POSTS),
     **{kind: st.builds(kind, NS, *fields) for kind, fields in _OF_ENGINE.items()},

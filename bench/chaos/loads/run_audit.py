@@ -25,6 +25,7 @@ from cluster.primitives.runs.record import (
     read_run,
 )
 from cluster.state.store import ReadTransaction, Table
+from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_edits import EDITED, bytes_of_edited
 from flo.wire.run_terms import HISTORY_MAX, TIMELINE_MAX
 
@@ -135,7 +136,9 @@ def _audit_run(txn: ReadTransaction, run: Run) -> None:
     assert not {name for name, _ in messages} & {step.name for step in receivers}
     assert run.wake_ms == min((step.ended_ms for step in waits if step.ended_ms), default=0)
     assert (run.messages, run.callers) == (len(messages), len(found(rows.CALLER)))
-    data = len(rows.need(txn, run, rows.BIRTH)[0]) + sum(len(data) for _, data in messages)
+    birth = rows.need(txn, run, rows.BIRTH)
+    data = len(birth[0]) + bytes_of_origin(birth[rows.ORIGIN_AT :])
+    data += sum(len(data) for _, data in messages)
     edits = [detail for kind, detail, _ in found(rows.NOTE).values() if kind == EDITED]
     data += sum(map(bytes_of_edited, edits))
     assert run.nbytes == data + sum(map(steps.bytes_of_step, stored.values()))

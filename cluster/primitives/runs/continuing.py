@@ -1,4 +1,4 @@
-"""A run that continues as new: it keeps its id, its callers, its deadline and its messages."""
+"""A run that continues as new: it keeps its id, origin, callers, deadline and messages."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from cluster.primitives.runs import lanes, listens, rows, steps
 from cluster.primitives.runs.moves import function_of, move, note
 from cluster.primitives.runs.record import PACED, READY, Run
+from flo.wire.messages.run import bytes_of_origin
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -20,7 +21,7 @@ def continue_as_new(context: Context, run: Run, data: bytes) -> None:
     _forget(context, run)
     birth = rows.need(txn, run, rows.BIRTH)
     rows.put(txn, run, rows.BIRTH, (data, *birth[1:]))
-    run.nbytes = len(data)
+    run.nbytes = len(data) + bytes_of_origin(birth[rows.ORIGIN_AT :])
     if run.messages:
         run.nbytes += sum([len(row[1]) for _, row in rows.scan(txn, run, rows.MESSAGE)])
     # Workers seed their random numbers with this time, so it must differ from the former one.

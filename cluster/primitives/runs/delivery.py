@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.refusals import malformed, out_of_range
-from cluster.levels import DEPLOYS, ENGINE, HISTORY, RUNS
+from cluster.levels import DEPLOYS, ENGINE, HISTORY, ORIGINS, RUNS
 from cluster.primitives.kv.operations import DELETE, INCR, PUT
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
@@ -46,7 +46,8 @@ _WRITES: Final = {
 }
 _OF_CLIENTS: Final[dict[object, Layout]] = {
     **{code: each.layout for code, each in _WRITES.items()},
-    run_ops.START: shapes.START.shapes,
+    run_ops.START: shapes.PLAIN_START,
+    layouts.ORIGIN_START: shapes.START.shapes,
     run_ops.SEND: shapes.SEND.shapes,
     run_ops.ORDER: shapes.ORDER.shapes,
     run_ops.RULE: shapes.RULE.shapes,
@@ -55,8 +56,10 @@ _OF_CLIENTS: Final[dict[object, Layout]] = {
 _TO: Final = shapes.START.shapes[:2]
 _STEP: Final = shapes.STEP_NUMBER
 _ENDED: Final[Number] = Number(int(StepStatus.DONE), int(StepStatus.DROPPED))
+_CHILD: Final[Layout] = (*shapes.PLAIN_START, shapes.RUN, shapes.ANY_NAME, Maybe(_STEP))
 _OF_RUNS: Final[dict[object, Layout]] = {
-    layouts.START_CHILD: (*shapes.START.shapes, shapes.RUN, shapes.ANY_NAME, Maybe(_STEP)),
+    layouts.START_CHILD: _CHILD,
+    layouts.ORIGIN_CHILD: (*_CHILD, *shapes.ORIGIN),
     layouts.JOIN: (*_TO, shapes.RUN, _STEP),
     layouts.REJOIN: (*_TO, shapes.RUN, _STEP),
     layouts.LEAVE: (*_TO, shapes.RUN, _STEP),
@@ -72,12 +75,14 @@ ALL_POSTS: Final[Commands] = Commands({**_OF_CLIENTS, **_OF_RUNS}, ITEMS_MAX)
 _HANDLERS: Final[dict[int, Callable[[Context, Fields], object]]] = {
     **{code: each.run for code, each in _WRITES.items()},
     run_ops.START: starting.start_posted,
+    layouts.ORIGIN_START: starting.start_posted,
     run_ops.SEND: messages.send_posted,
     run_ops.ORDER: orders.order,
     run_ops.RULE: starting.rule,
     run_ops.HEAR: messages.hear,
     layouts.FORGET: system.forget,
     layouts.START_CHILD: starting.start_child,
+    layouts.ORIGIN_CHILD: starting.start_child,
     layouts.JOIN: messages.join,
     layouts.REJOIN: messages.rejoin,
     layouts.LEAVE: messages.leave,
@@ -116,9 +121,22 @@ def to_posts(requests: tuple[Any, ...]) -> tuple[Fields, ...]:
         code = OP_OF_REQUEST[type(request)].code
         if code in _WRITES:
             posts.append((code, *_WRITES[code].arguments(request)))
+        elif code == run_ops.START:
+            posts.append(_start_post(request))
         else:
             posts.append((code, *(rule_arguments(request) if code == run_ops.RULE else request)))
     return tuple(posts)
+
+
+def _start_post(start: Fields) -> Fields:
+    if has_origin(start):
+        return layouts.ORIGIN_START, *start
+    return run_ops.START, *start[:8]
+
+
+def has_origin(start: Fields) -> bool:
+    """Whether a `RunStart` has a key, headers or a scheduled time."""
+    return bool(start[8] or start[9] or start[10])
 
 
 def rule_arguments(body: FunctionRule) -> Fields:
@@ -134,7 +152,9 @@ def level_of_posts(command: Fields) -> int:
     """The level that a command needs whose last field are posts."""
     level = RUNS
     for post in command[-1]:
-        if post[0] == run_ops.ORDER:
+        if post[0] in (layouts.ORIGIN_START, layouts.ORIGIN_CHILD):
+            level = max(level, ORIGINS)
+        elif post[0] == run_ops.ORDER:
             level = max(level, _level_of(post[3]))
         elif post[0] == run_ops.RULE:
             level = max(level, ENGINE, level_of_rule(post))

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.runs.functions import ENGINE_TOPIC, function_key
-from cluster.primitives.runs.layouts import ANSWER, START_CHILD
+from cluster.primitives.runs.layouts import ANSWER, ORIGIN_CHILD, ORIGIN_START, START_CHILD
 from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run_ids import is_near_engine
 from flo.wire.run_terms import Next
@@ -41,7 +41,7 @@ def _of_posts(posts: list[Fields] | tuple[Fields, ...]) -> Topics:
     topics: list[bytes] = []
     for post in posts:
         code: int = post[0]
-        if code in (START, START_CHILD):
+        if code in (START, START_CHILD, ORIGIN_START, ORIGIN_CHILD):
             topics += _of_start(post, 1)
         elif code == ANSWER:
             topics.append(ENGINE_TOPIC)

@@ -25,5 +25,12 @@ REJOIN: Final = 0x1F046
 FORGET: Final = 0x1F047
 """A post that frees the name of a removed run: namespace, the value of its mark, its id."""
 
+ORIGIN_START: Final = 0x1F048
+"""A command or a post: the fields of a start; key, headers, scheduled time."""
+ORIGIN_CHILD: Final = 0x1F049
+"""the fields of START_CHILD; key, headers, scheduled time"""
+FILTERED_LIST: Final = 0x1F04A
+"""A read: the fields of a listing, with the later ones."""
+
 Fields: TypeAlias = tuple[Any, ...]
 """A command; or a post, which is a command without session, sequence number and floor."""

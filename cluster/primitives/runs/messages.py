@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cluster.levels import ORIGINS
 from cluster.primitives.runs import listens, refusals, rows, steps, stopping
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import note, save
-from cluster.primitives.runs.record import CANCELLED, FAILED, find_run
+from cluster.primitives.runs.record import CANCELLED, FAILED, Run, find_run
 from flo.wire.run_terms import StepStatus
 
 if TYPE_CHECKING:
@@ -122,7 +123,9 @@ def leave(context: Context, command: Fields) -> None:
     """Removes a caller. A run that only calls have started ends with the last of them."""
     namespace, run_id, caller, step = command[4:]
     run = find_run(context.txn, namespace, run_id)
-    if run is None or not rows.delete(context.txn, run, rows.caller_place(caller, step)):
+    if run is None or (context.level >= ORIGINS and _calls_again(context, run, caller, step)):
+        return
+    if not rows.delete(context.txn, run, rows.caller_place(caller, step)):
         return
     run.callers -= 1
     is_left = run.only_called and not run.callers and not run.has_ended
@@ -130,3 +133,13 @@ def leave(context: Context, command: Fields) -> None:
         stopping.stop(context, run, CANCELLED, b"no caller waits for it any more")
     else:
         save(context, run, is_news=False)
+
+
+def _calls_again(context: Context, child: Run, caller: bytes, number: int) -> bool:
+    """Whether the step is open again, since the caller has continued as new. Only within a
+    partition can that call overtake the LEAVE."""
+    run = find_run(context.txn, child.namespace, caller)
+    if run is None or number >= run.steps:
+        return False
+    step = steps.read_step(context.txn, run, number)
+    return step.status == steps.OPEN and step.kind == steps.CALL and step.child == child.id

@@ -6,13 +6,14 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.gate.refusals import malformed
-from cluster.levels import DEPLOYS, ENGINE, RUNS
+from cluster.levels import DEPLOYS, ENGINE, ORIGINS, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
     clock,
     delivery,
     forecasts,
     listens,
+    listing,
     messages,
     orders,
     reads,
@@ -23,7 +24,7 @@ from cluster.primitives.runs import (
     workflow_scan,
 )
 from cluster.primitives.runs.functions import ENGINE_TOPIC, WORKER_TOPIC, function_key
-from cluster.primitives.runs.layouts import DELIVER, DELIVERED
+from cluster.primitives.runs.layouts import DELIVER, DELIVERED, FILTERED_LIST, ORIGIN_START
 from cluster.primitives.runs.moves import CHANGED, ENDED
 from cluster.primitives.runs.steps import CALL, EVENT, OPEN
 from cluster.state.fields import U16, U64, Each
@@ -89,8 +90,9 @@ def _hear(context: Context, command: Fields) -> Result:
 class _Translation:
     """Between the messages of an operation, and its arguments and results."""
 
-    def __init__(self, request: Record, answer: Answer) -> None:
-        names = request.names
+    def __init__(self, request: Record, answer: Answer, later: int) -> None:
+        """The last `later` fields of the request are no arguments."""
+        names = request.names[: len(request.names) - later]
         self.kept = [at for at, name in enumerate(names) if name not in ("slot", "wait_ms")]
         self._has_slot = names[1] == "slot"
         self._answer = answer
@@ -116,7 +118,8 @@ def _plain(field: object) -> object:
 
 
 def _operation(code: int, request: Record, answer: Answer, run: Callable[..., Result]) -> Operation:
-    translation = _Translation(request, answer)
+    """Without the later fields of the request."""
+    translation = _Translation(request, answer, len(request.defaults))
     return Operation(
         code,
         "read" if OPS[code].kind == "read" else "write",
@@ -128,6 +131,22 @@ def _operation(code: int, request: Record, answer: Answer, run: Callable[..., Re
         wait_ms=_wait_ms if request.names[-1] == "wait_ms" else None,
         level=RUNS,
     )
+
+
+def _with_later_fields(plain: Operation, code: int, request: Record, answer: Answer) -> Operation:
+    translation = _Translation(request, answer, 0)
+    return plain._replace(
+        code=code,
+        layout=tuple([request.shapes[at] for at in translation.kept]),
+        arguments=translation.arguments,
+        requests=(),
+        level=ORIGINS,
+        needs=None,
+    )
+
+
+def _start_arguments(body: Fields) -> Arguments:
+    return body[:8]
 
 
 def _wait_ms(body: Fields) -> int:
@@ -173,7 +192,7 @@ def _report_arguments(body: wire.RunReport) -> Arguments:
 
 def _level_of_report(command: Fields) -> int:
     if command[9] == _CONTINUE:
-        return DEPLOYS
+        return max(DEPLOYS, delivery.level_of_posts(command))
     if command[9] > _FAIL or any(step[2] == EVENT for step in command[13]):
         return _level_of_engine_posts(command)
     return delivery.level_of_posts(command)
@@ -199,11 +218,20 @@ def _system_arguments(body: engine.SystemCommit) -> Arguments:
 
 _ORDER_COST = 128 << 10
 
+_START = _operation(ops.START, shapes.START, shapes.STARTED, _start)._replace(
+    arguments=_start_arguments, announces=forecasts.of_start, needs=delivery.level_of_start
+)
+_LIST = _operation(ops.LIST, shapes.LIST, shapes.PAGE, listing.list_runs)
+WITH_LATER_FIELDS: Final[dict[type, Operation]] = {
+    wire.RunStart: _with_later_fields(_START, ORIGIN_START, shapes.START, shapes.STARTED),
+    wire.RunList: _with_later_fields(_LIST, FILTERED_LIST, shapes.LIST, shapes.PAGE),
+}
+"""The operations for requests that have set one of their later fields."""
+
 RUN_OPERATIONS = (
+    *WITH_LATER_FIELDS.values(),
     _operation(ops.DEFINE, shapes.DEFINE, shapes.FUNCTIONS, starting.define),
-    _operation(ops.START, shapes.START, shapes.STARTED, _start)._replace(
-        arguments=tuple, announces=forecasts.of_start, needs=delivery.level_of_start
-    ),
+    _START,
     _operation(ops.TAKE, shapes.TAKE, shapes.TASKS, taking.take)._replace(
         empty=wire.Tasks(()),
         waits_for=_take_topics,
@@ -245,7 +273,7 @@ RUN_OPERATIONS = (
     _operation(ops.AWAIT, shapes.AWAIT, shapes.END, reads.get_end)._replace(
         empty=wire.RunEnd(None), waits_for=_end_topics
     ),
-    _operation(ops.LIST, shapes.LIST, shapes.PAGE, reads.list_runs),
+    _LIST,
 )
 
 _OF_ENGINE = (

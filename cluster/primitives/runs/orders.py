@@ -109,7 +109,7 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     if first and first >= run.steps:
         return refusals.no_step(run)
     txn, function = context.txn, function_of(context, run)
-    data, labels, version, _, _ = rows.need(txn, run, rows.BIRTH)
+    data, labels, version = rows.need(txn, run, rows.BIRTH)[:3]
     demand = function.add_demand(labels, version, context.level)
     if not demand:
         return refusals.TOO_MANY_DEMANDS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.primitives.objects import read_object, scan_objects
+from cluster.primitives.objects import scan_objects
 from cluster.primitives.runs import refusals, rows
 from cluster.primitives.runs.functions import (
     NO_RULES,
@@ -13,13 +13,11 @@ from cluster.primitives.runs.functions import (
     function_key,
     version_of,
 )
-from cluster.primitives.runs.record import COMPLETED, DELAYED, Run, find_run, read_run
+from cluster.primitives.runs.record import COMPLETED, DELAYED, Run, find_run
 from cluster.primitives.runs.steps import bytes_of_step
-from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
-from cluster.state.store import Table
 from flo.wire.messages.run_rules import row_of_rules
-from flo.wire.run_terms import NOTES_MAX, OF_BLOCKED, TEXT_BYTES_MAX
+from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -30,8 +28,6 @@ if TYPE_CHECKING:
 PAGE_BYTES: Final = 256 << 10
 STEP_BYTES: Final = 128
 """What a step takes of a page beside its id, name and output."""
-_LOOKED_AT_MAX: Final = 2000
-"""Runs that one page of a listing may read."""
 
 
 def describe_function(name: bytes, function: Function) -> rows.Row:
@@ -93,7 +89,8 @@ def get(view: View, args: Sequence[Any]) -> Result:
     steps = [] if first_step is None else read_steps(txn, run, first_step, PAGE_BYTES)[0]
     if not whole:
         return 0, summary_of(run), steps, *rows.NO_END, b"", (), b"", ()
-    data, labels, _, parent, _ = rows.need(txn, run, rows.BIRTH)
+    birth = rows.need(txn, run, rows.BIRTH)
+    key, headers, scheduled_ms = birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN
     latest = rows.note_place(max(0, run.notes - NOTES_MAX))
     notes: list[rows.Row] = []
     if run.notes:
@@ -101,7 +98,8 @@ def get(view: View, args: Sequence[Any]) -> Result:
             notes.append((row[0], row[1][:TEXT_BYTES_MAX], row[2]))
     memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
     end = rows.get(txn, run, rows.END) or rows.NO_END
-    return 0, summary_of(run), steps, *end, data, labels, parent, notes, memo
+    summary: rows.Row = (*summary_of(run), key)
+    return 0, summary, steps, *end, birth[0], birth[1], birth[3], notes, memo, headers, scheduled_ms
 
 
 def get_notes(view: View, args: Sequence[Any]) -> Result:
@@ -131,44 +129,3 @@ def get_end(view: View, args: Sequence[Any]) -> Result:
         return (EMPTY,)
     output, outcome, error = rows.need(view.txn, run, rows.END)
     return 0, run.state, output if run.state == COMPLETED else error, outcome
-
-
-def list_runs(view: View, args: Sequence[Any]) -> Result:
-    """The cursor is the number of the next run to look at."""
-    namespace, name, states, cursor, limit = args
-    view.check_timers()
-    function = read_object(view.txn, function_key(namespace, name), decode_function)
-    if function is None:
-        return refusals.no_function(name)
-    if states == OF_BLOCKED:
-        return _list_blocked(view.txn, function, cursor, limit)
-    wanted = sum(count for state, count in enumerate(function.counts) if states >> state & 1)
-    start = function.listed_key(cursor.to_bytes(8, "big")) if cursor else function.number
-    found: list[rows.Row] = []
-    room = PAGE_BYTES
-    for looked_at, (key, row) in enumerate(view.txn.scan(Table.LISTED, start)):
-        if len(found) == wanted or not key.startswith(function.number):
-            break
-        run = read_run(view.txn, unseal(Table.LISTED, key, row))
-        if run is None:
-            raise corrupt(Table.LISTED, key, "a listed run is missing")
-        if len(found) == limit or looked_at == _LOOKED_AT_MAX or room < 0:
-            return 0, found, int.from_bytes(run.number, "big")
-        if states >> run.state & 1:
-            found.append(summary_of(run))
-            room -= len(run.blocked)
-    return 0, found, 0
-
-
-def _list_blocked(txn: ReadTransaction, function: Function, first: int, limit: int) -> Result:
-    line, cursor, room = function.blocked_line(), 0, PAGE_BYTES
-    found: list[rows.Row] = []
-    for key, row in txn.scan(Table.LINES, function.blocked_key(first)):
-        if len(found) == limit or room < 0 or not key.startswith(line):
-            break
-        run = read_run(txn, unseal(Table.LINES, key, row))
-        if run is None:
-            raise corrupt(Table.LINES, key, "a blocked run is missing")
-        found.append(summary_of(run))
-        cursor, room = run.position + 1, room - len(run.blocked)
-    return 0, found, cursor

@@ -149,7 +149,7 @@ class Run:
         self.notes: int = row[33]
         self.memo_bytes: int = row[34]
         self.nbytes: int = row[35]
-        """The size of input, steps, messages and edits."""
+        """The size of input, key, headers, steps, messages and edits."""
         ruled: tuple[Any, ...] = row[36:] if len(row) > 36 else _NO_RULES
         self.by_engine: bool = ruled[0]
         self.lane: bytes = ruled[1]

@@ -9,7 +9,7 @@ from cluster.primitives.pauses import pause_ms
 from cluster.primitives.runs import blocking, lanes, listens, refusals, rows, steps, stopping
 from cluster.primitives.runs.continuing import continue_as_new
 from cluster.primitives.runs.ending import abort, count_failure, finish
-from cluster.primitives.runs.layouts import JOIN, START_CHILD
+from cluster.primitives.runs.layouts import JOIN, ORIGIN_CHILD, ORIGIN_START, START_CHILD
 from cluster.primitives.runs.moves import function_of, lease, move, note, save
 from cluster.primitives.runs.record import (
     CANCELLED,
@@ -121,9 +121,11 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
         if kind != BLOCKED or not _blocks(context, command):
             note(context, run, kind, detail)
     for post in posts:
-        if post[0] == START and post[1] == run.namespace:
+        if post[0] in (START, ORIGIN_START) and post[1] == run.namespace:
             waits = calls.get(post[2])
-            post = (START_CHILD, *post[1:], run.id, run.function, waits.pop(0) if waits else None)
+            code = START_CHILD if post[0] == START else ORIGIN_CHILD
+            waiting = waits.pop(0) if waits else None
+            post = (code, *post[1:9], run.id, run.function, waiting, *post[9:])
         context.posts.add(context, post)
     for child, numbers in calls.items():
         for number in numbers:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 BIRTH: Final = b"\x01"
-"""input, labels, version, parent, the parent's function"""
+"""input, labels, version, parent, the parent's function [key, headers, scheduled time]"""
 MEMO: Final = b"\x02"
 STEP: Final = b"\x03"
 """+ step: the fields of `flo.wire.messages.run.Step`"""
@@ -39,6 +39,9 @@ CANCELLERS: Final = b"\x0a"
 
 Row: TypeAlias = tuple[Any, ...]
 NO_END: Final[Row] = (b"", b"", b"")
+NO_ORIGIN: Final[Row] = (b"", (), 0)
+ORIGIN_AT: Final = 5
+"""The index of the key in the row BIRTH."""
 
 _ROWS: Final = Table.RUN_ROWS
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import ORIGINS
 from cluster.primitives.runs import lanes, listens, refusals, rows, system
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
@@ -12,6 +13,8 @@ from cluster.primitives.runs.reads import describe_function
 from cluster.primitives.runs.record import BEFORE, CANCELLED, DELAYED, Run, place_run, read_run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
+from flo.wire.messages.export_runs import TIME_MS_MAX
+from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_rules import Rules, Settings
 from flo.wire.run_terms import Define
@@ -71,17 +74,17 @@ def forget_if_unused(context: Context, full: bytes, function: Function) -> None:
 
 def start(context: Context, command: Fields) -> Result:
     """Starts a run for a client."""
-    return refusals.POSTS_FULL if context.posts.is_full else _start(context, command)
+    return refusals.POSTS_FULL if context.posts.is_full else _start(context, command, command[12:])
 
 
 def start_posted(context: Context, command: Fields) -> Result:
-    return _start(context, command)
+    return _start(context, command, command[12:])
 
 
 def start_child(context: Context, command: Fields) -> Result:
     """Starts a run for another one. If that waits for it, it hears of a refusal too."""
-    parent, parent_function, step = command[12:]
-    result = _start(context, command, parent, parent_function, step)
+    parent, parent_function, step = command[12:15]
+    result = _start(context, command, command[15:], parent, parent_function, step)
     if result[0] != 0 and step is not None:
         refuse_caller(context, command[4], command[5], (parent, step), result[1])
     return result
@@ -90,6 +93,7 @@ def start_child(context: Context, command: Fields) -> Result:
 def _start(
     context: Context,
     command: Fields,
+    origin: Fields,
     parent: bytes = b"",
     parent_function: bytes = b"",
     step: int | None = None,
@@ -114,7 +118,11 @@ def _start(
         run.namespace, run.function, run.priority, run.version = namespace, name, priority, version
         run.nbytes, run.only_called, run.by_engine = len(data), True, function.rules.engine
         _create(context, function, run, delay_ms)
-        rows.put(context.txn, run, rows.BIRTH, (data, labels, version, parent, parent_function))
+        birth: Fields = (data, labels, version, parent, parent_function)
+        if origin or (delay_ms and context.level >= ORIGINS):
+            birth += _origin_of(run, origin or rows.NO_ORIGIN)
+            run.nbytes += bytes_of_origin(origin)
+        rows.put(context.txn, run, rows.BIRTH, birth)
         if function.rules is not NO_RULES:
             listens.add_cancellers(context.txn, run, function.rules, data, labels)
             if function.rules.has_lanes:
@@ -127,6 +135,11 @@ def _start(
         add_caller(context, run, parent, step)
     save(context, run, is_news=not existed)
     return 0, existed
+
+
+def _origin_of(run: Run, given: Fields) -> Fields:
+    """Without a scheduled time, a new run stands for the end of its delay."""
+    return given[0], given[1], given[2] or min(run.due_ms, TIME_MS_MAX)
 
 
 def _create(context: Context, function: Function, run: Run, delay_ms: int) -> None:

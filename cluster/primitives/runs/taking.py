@@ -153,12 +153,20 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
         run = read_run(txn, key)
         if run is None or run.task != task or run.state != HELD:
             continue
-        data, _, _, parent, parent_function = rows.need(txn, run, rows.BIRTH)
+        birth = rows.need(txn, run, rows.BIRTH)
         memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
         steps, room = read_steps(txn, run, max(0, run.steps - 1) if run.by_engine else 0, room)
-        what = (run.id, task, run.function, data, run.version, run.attempt, run.failures)
-        whence = (run.lease_ms, run.created_ms, parent, parent_function)
-        whole = (*what, *whence, memo, run.order, run.steps, steps)
+        what = (run.id, task, run.function, birth[0], run.version, run.attempt, run.failures)
+        whence = (run.lease_ms, run.created_ms, birth[3], birth[4])
+        whole: Fields = (
+            *what,
+            *whence,
+            memo,
+            run.order,
+            run.steps,
+            steps,
+            *birth[rows.ORIGIN_AT :],
+        )
         tasks.append((run.namespace, whole) if run.by_engine else whole)
     return 0, tuple(tasks)
 

@@ -122,7 +122,7 @@ class _Sieve:
         status = status_of(run.state, standing)
         if self._status is not None and self._status != status:
             return None
-        data, labels, _, _, _ = rows.need(self._txn, run, rows.BIRTH)
+        data, labels = rows.need(self._txn, run, rows.BIRTH)[:2]
         self.room -= len(data)
         shown, workflow = shown_id(run.id, labels), workflow_of(run.function)
         if self._search:

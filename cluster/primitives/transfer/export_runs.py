@@ -174,7 +174,7 @@ def _scan_parts(
         for place, row in rows.scan(txn, run, prefix, start):
             more: Fields = (_pooled(txn, run, place, row),) if prefix == rows.STEP else ()
             yield rank + place + created, kind, row + more
-    yield LAST_PART, int(Kind.RUN_INPUT), birth[:1]
+    yield LAST_PART, int(Kind.RUN_INPUT), birth[:1] + birth[rows.ORIGIN_AT :]
 
 
 def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:
@@ -186,7 +186,7 @@ def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:
 
 def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
     """The fields of `flo.wire.messages.export_runs.Head`."""
-    _, labels, asked_version, parent, parent_function = birth
+    _, labels, asked_version, parent, parent_function = birth[: rows.ORIGIN_AT]
     return (
         *(run.state, int(run.paused), int(run.suspect), int(run.only_called), run.priority),
         *(labels, asked_version, run.version, parent, parent_function),

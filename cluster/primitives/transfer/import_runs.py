@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import ENGINE, HISTORY, RUNS
+from cluster.levels import ENGINE, HISTORY, ORIGINS, RUNS
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import lanes, rows, system
@@ -28,7 +28,14 @@ from cluster.state.checksum import seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, Kind
-from flo.wire.messages.export_runs import BYTES_MAX, RULES_AT, WholeRun, needs_engine, needs_history
+from flo.wire.messages.export_runs import (
+    BYTES_MAX,
+    RULES_AT,
+    WholeRun,
+    needs_engine,
+    needs_history,
+    needs_origins,
+)
 from flo.wire.messages.run import Settings
 
 if TYPE_CHECKING:
@@ -44,6 +51,8 @@ _FLAGS: Final = (0, 2, 9)
 
 
 def level_of_rows(command: Fields) -> int:
+    if any(needs_origins(row) for _, row in command[6]):
+        return ORIGINS
     if any(needs_history(row) for _, row in command[6]):
         return HISTORY
     return ENGINE if any(needs_engine(row, number) for number, row in command[6]) else RUNS

@@ -11,6 +11,7 @@ from cluster.primitives.runs.moves import enlist, fence, save
 from cluster.primitives.runs.record import DELAYED, HELD, READY, Run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
+from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_edits import EDITED, bytes_of_edited
 from flo.wire.run_terms import HISTORY_MAX, NOTES_MAX, TIMELINE_MAX
 
@@ -44,7 +45,7 @@ def rebuild(context: Context, whole: WholeRun, run_key: bytes) -> bool:
     txn.insert(Table.LISTED, key, seal(key, run.key))
     enlist(context, function, run)
     birth = (whole.input, labels, head.asked_version, head.parent, head.parent_function)
-    rows.put(txn, run, rows.BIRTH, birth)
+    rows.put(txn, run, rows.BIRTH, (*birth, *whole.origin))
     if head.memo:
         rows.put(txn, run, rows.MEMO, (head.memo,))
     if run.has_ended or head.error:
@@ -76,7 +77,7 @@ def _record_of(whole: WholeRun, key: bytes) -> Run:
     run.due_ms = head.until_ms if run.has_ended or run.state == DELAYED else 0
     run.run_end_ms = head.deadline_ms
     run.steps = len(whole.steps)
-    run.nbytes, run.memo_bytes = len(whole.input), len(head.memo)
+    run.nbytes, run.memo_bytes = len(whole.input) + bytes_of_origin(whole.origin), len(head.memo)
     return run
 
 

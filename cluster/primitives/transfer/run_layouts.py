@@ -16,6 +16,7 @@ from flo.wire.runs.run_shapes import (
     ANY_NAME,
     ANY_RUN,
     DATA,
+    ORIGIN,
     RULES,
     RUN,
     SETTINGS,
@@ -50,7 +51,9 @@ _ROWS: dict[object, Layout] = {
     int(Kind.SYSTEM): (*_NAMES[:2], SYSTEM_KEY, Number(0, TTL_MS_MAX), DATA),
 }
 _RULES: Layout = (_BIT, U32, _BIT, *RULES.shapes[3:FIRST_RULES])
-_ROW = AnyRow(_ROWS, {int(Kind.FUNCTION): _RULES}, (_BIT, Number(0, TTL_MS_MAX)))
+_ROW = AnyRow(
+    _ROWS, {int(Kind.FUNCTION): _RULES, int(Kind.RUN_INPUT): ORIGIN}, (_BIT, Number(0, TTL_MS_MAX))
+)
 
 IMPORT_RUNS_LAYOUT: Layout = (
     U64,

@@ -208,4 +208,7 @@ class Check:
             order=summary.order,
             step_count=summary.step_count,
             steps=tuple(await gateway.steps(run, found.steps, summary.step_count)),
+            key=summary.key,
+            headers=found.headers,
+            scheduled_ms=found.scheduled_ms,
         )

@@ -366,6 +366,8 @@ class Rehearsal(Gateway):
             order=run.order,
             step_count=len(run.steps),
             steps=tuple(run.steps),
+            key=run.start.key,
+            headers=run.start.headers,
         )
         run.attempt = Attempt(self._host, run.function, task)
         return asyncio.create_task(run.attempt.run())

@@ -130,6 +130,9 @@ class Route:
             notice.order,
             run.step_count,
             found.steps,
+            run.key,
+            found.headers,
+            found.scheduled_ms,
         )
 
     async def _read(self, lease: Lease) -> RunDetails | None:

@@ -12,8 +12,9 @@ from flo.wire.errors import ProtocolError
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages.engine_terms import MARK
 from flo.wire.messages.labels import wanted_labels
+from flo.wire.messages.run import Headers
 from flo.wire.messages.run_ids import parse_id
-from flo.wire.run_terms import NAME_BYTES_MAX
+from flo.wire.run_terms import HEADERS_BYTES_MAX, HEADERS_MAX, NAME_BYTES_MAX
 
 _BACKOFF_MAX_MS = 60_000
 
@@ -53,6 +54,29 @@ def backoff_ms(backoff: Duration | tuple[Duration, Duration]) -> tuple[int, int]
         raise ValidationError(f"backoff of {backoff!r}: give the first and the longest pause")
     first_ms = span_ms("backoff", backoff[0])
     return first_ms, span_ms("longest backoff", backoff[1], first_ms)
+
+
+def headers_of(headers: Mapping[str, str]) -> Headers:
+    if not isinstance(headers, Mapping):
+        raise ValidationError(f'headers of {headers!r:.80}: give a dict, such as {{"tenant": "a"}}')
+    if len(headers) > HEADERS_MAX:
+        raise ValidationError(f"{len(headers)} headers: at most {HEADERS_MAX}")
+    found = tuple(
+        (name_of("header name", name), encode_text(value, f"header {name!r}"))
+        for name, value in headers.items()
+    )
+    size = sum(len(name) + len(value) for name, value in found)
+    if size > HEADERS_BYTES_MAX:
+        raise ValidationError(
+            f"headers of {size} bytes: at most {HEADERS_BYTES_MAX}. Put larger data into the input"
+        )
+    return found
+
+
+def decode_headers(headers: Headers) -> dict[str, str]:
+    return {
+        name.decode(errors="replace"): value.decode(errors="replace") for name, value in headers
+    }
 
 
 def labels_of(labels: Mapping[str, object] | None, most: int) -> tuple[bytes, ...]:

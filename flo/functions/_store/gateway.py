@@ -1,5 +1,6 @@
 """Sends the requests about the functions and runs of one namespace."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, lru_cache
 from math import inf
@@ -12,10 +13,10 @@ from flo._validation.checks import within
 from flo._validation.names import encode_key
 from flo.argument_types import Duration
 from flo.exceptions import NotFoundError, ValidationError
-from flo.functions._store.arguments import labels_of, name_of, span_ms
+from flo.functions._store.arguments import headers_of, labels_of, name_of, span_ms
 from flo.functions._store.events import EventLog
 from flo.functions._store.values import UNKNOWN, Codec
-from flo.wire.limits import U8_MAX
+from flo.wire.limits import U8_MAX, cut_text
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import Body
 from flo.wire.messages.engine import FunctionRule
@@ -23,11 +24,19 @@ from flo.wire.messages.engine_terms import AFTER_MARK, mark
 from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
 from flo.wire.messages.run_rules import Rules, Settings
 from flo.wire.routing import SLOT_COUNT, partition_of_slot, slot_of
-from flo.wire.run_terms import DEFAULT_PRIORITY, ITEMS_MAX, LABELS_MAX, Define
+from flo.wire.run_terms import (
+    DEFAULT_PRIORITY,
+    ITEMS_MAX,
+    LABELS_MAX,
+    SHORT_ERROR_BYTES_MAX,
+    Define,
+    RunState,
+)
 from flo.wire.status import Ran, Reason
 
 BLOCK_MS = 30_000
 """How long one blocking request waits before it is repeated."""
+_READS_AT_ONCE = 16
 
 Out = TypeVar("Out")
 
@@ -116,6 +125,7 @@ class Gateway:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> wire.RunStart:
         """Checks the arguments, and gives the run its id."""
         name = name_of_target(target)
@@ -123,12 +133,13 @@ class Gateway:
             data, version, spread = UNKNOWN.encode(value, f"the input of {target}"), 0, False
         else:
             data, version, spread = target._encode_input(value), target.version, target._spread
+        given = b"" if key is None else encode_key(self.namespace, key)
         if key is None:
             chance = int.from_bytes(urandom(8))
             run = new_id(chance % SLOT_COUNT if spread else self.home(name), self.now_ms(), chance)
         else:
             # Always at home: callers must agree on the id, also those who know only the name.
-            run = derived_id(self.home(name), self.namespace, name, encode_key(self.namespace, key))
+            run = derived_id(self.home(name), self.namespace, name, given)
         return wire.RunStart(
             self.namespace,
             run,
@@ -138,6 +149,8 @@ class Gateway:
             int(within("priority", priority, 0, U8_MAX)),
             labels_of(labels, LABELS_MAX - _has_cancel_on(target)),
             version,
+            given,
+            () if headers is None else headers_of(headers),
         )
 
     async def start(self, target: Target, body: wire.RunStart) -> wire.RunStarted:
@@ -189,6 +202,32 @@ class Gateway:
             found += page.functions
             if not page.more:
                 return found
+
+    async def page_of_runs(self, body: wire.RunList) -> wire.RunPage:
+        """One page, which may be empty before the end. Below level 16 the filter is applied here,
+        with a read of each run for labels and errors, and no run has a key."""
+        page = cast(wire.RunPage, await self.ask(body, body.slot))
+        if page.is_filtered:
+            return page
+        runs = [it for it in page.runs if body.since_ms <= it.created_ms < (body.until_ms or inf)]
+        found: list[wire.RunSummary] = []
+        for at in range(0, len(runs), _READS_AT_ONCE):
+            reads = (self._filtered(body, each) for each in runs[at : at + _READS_AT_ONCE])
+            found += filter(None, await asyncio.gather(*reads))
+        return page._replace(runs=tuple(found))
+
+    async def _filtered(self, body: wire.RunList, run: wire.RunSummary) -> wire.RunSummary | None:
+        has_error = run.state > RunState.COMPLETED or run.failures > 0
+        if not body.labels and not (body.detailed and has_error):
+            return run
+        try:
+            details = await self.ask(wire.RunGet(self.namespace, run.run, whole=True), body.slot)
+        except NotFoundError:
+            return None
+        if not set(body.labels).issubset(details.labels):
+            return None
+        error = cut_text(details.error, SHORT_ERROR_BYTES_MAX) if body.detailed else b""
+        return run._replace(error=error)
 
     async def steps(self, run: bytes, first: tuple[wire.Step, ...], count: int) -> list[wire.Step]:
         """Reads the pages after `first`, up to `count` steps in all."""

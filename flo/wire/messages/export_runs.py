@@ -11,7 +11,7 @@ the function, a number that orders the function's runs, and the run's id. They c
     RUN_MESSAGE   name, data
     RUN_NOTE      kind, detail, at_ms
     RUN_STEP      the fields of `StoredStep`
-    RUN_INPUT     input; it completes the run
+    RUN_INPUT     input [key, headers, scheduled_ms]; it completes the run
 
 A run that continues as new between two pages begins again with `RUN`.
 
@@ -64,6 +64,11 @@ def needs_history(row: tuple[Any, ...]) -> bool:
     if row[0] == Kind.RUN_NOTE:
         return bool(row[5] == EDITED or len(row[6]) > terms.TEXT_BYTES_MAX)
     return bool(row[0] == Kind.FUNCTION and len(row) > RULES_AT + FIRST_RULES)
+
+
+def needs_origins(row: tuple[Any, ...]) -> bool:
+    """Whether a row has fields of level 16. The exports of earlier clients leave them out."""
+    return bool(row[0] == Kind.RUN_INPUT and len(row) > 6)
 
 
 class Head(NamedTuple):
@@ -131,6 +136,8 @@ class WholeRun:
         self.notes = [part[5:] for part in parts if part[0] == Kind.RUN_NOTE][-terms.HISTORY_MAX :]
         self.steps = [StoredStep(*part[5:]) for part in parts if part[0] == Kind.RUN_STEP]
         self.input: bytes = parts[-1][5]
+        self.origin: tuple[Any, ...] = parts[-1][6:9]
+        """Key, headers and scheduled time; or nothing."""
 
     def flaw(self) -> str:
         """Why no run can be like this; empty if one can. The state machine relies on it, so another

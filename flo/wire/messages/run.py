@@ -7,7 +7,7 @@ UTF-8 text. Times are unix milliseconds of the partition, and 0 where there is n
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from flo.wire.messages.run_rules import Rules
 from flo.wire.messages.run_rules import Settings as Settings
@@ -17,6 +17,9 @@ Post: TypeAlias = tuple[object, ...]
 """A request that is carried out exactly once, without an answer: `KvPut`, `KvDelete` and `KvIncr`
 without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend`, `RunOrder`, `RunHear` or
 `FunctionRule`."""
+
+Headers: TypeAlias = tuple[tuple[bytes, bytes], ...]
+"""Names and values, as UTF-8 text, that go from the starter of a run to its workers."""
 
 
 class FunctionDefine(NamedTuple):
@@ -62,7 +65,10 @@ class Functions(NamedTuple):
 
 
 class RunStart(NamedTuple):
-    """Starts a run unless it exists. The function must be defined in the run's partition."""
+    """Starts a run unless it exists. The function must be defined in the run's partition.
+
+    The fields from `key` on are the run's *origin*. A cluster below level 16 drops them.
+    """
 
     namespace: bytes
     run: bytes
@@ -75,6 +81,18 @@ class RunStart(NamedTuple):
     """Each is `key=value` with the value as JSON. Only a worker with all of them gets the run."""
     version: int = 0
     """Only a worker with at least this version gets the run. The first one sets it to its own."""
+    key: bytes = b""
+    """The idempotency key from which `run` was derived."""
+    headers: Headers = ()
+    scheduled_ms: int = 0
+    """The time that the run stands for, such as a slot of a schedule; 0: the end of its delay."""
+
+
+def bytes_of_origin(origin: tuple[Any, ...]) -> int:
+    """The size of key and headers, the first two of these fields; 0 without fields."""
+    if not origin:
+        return 0
+    return len(origin[0]) + sum([len(pair[0]) + len(pair[1]) for pair in origin[1]])
 
 
 class RunStarted(NamedTuple):
@@ -142,6 +160,10 @@ class Task(NamedTuple):
     step_count: int
     steps: tuple[Step, ...]
     """The first steps; `RunGet` reads the others."""
+    key: bytes = b""
+    headers: Headers = ()
+    scheduled_ms: int = 0
+    """The slot of its schedule, or the end of its delay; 0 if it was started with neither."""
 
 
 class Tasks(NamedTuple):
@@ -288,6 +310,10 @@ class RunSummary(NamedTuple):
     order: int
     blocked: bytes = b""
     """Why a delayed run is blocked, if it is."""
+    key: bytes = b""
+    """Its idempotency key; only in a `detailed` listing, and in a read of the `whole` run."""
+    error: bytes = b""
+    """The beginning of its latest error; only in a `detailed` listing."""
 
 
 class RunGet(NamedTuple):
@@ -317,6 +343,8 @@ class RunDetails(NamedTuple):
     notes: tuple[Note, ...] = ()
     """The latest ones, with edits cut; `RunNotes` reads all."""
     memo: bytes = b""
+    headers: Headers = ()
+    scheduled_ms: int = 0
 
 
 class RunAwait(NamedTuple):
@@ -336,7 +364,10 @@ class RunEnd(NamedTuple):
 
 
 class RunList(NamedTuple):
-    """Lists the runs of a function in one partition, newest first."""
+    """Lists the runs of a function in one partition, newest first.
+
+    A cluster below level 16 ignores the fields from `labels` on; see `RunPage.is_filtered`.
+    """
 
     namespace: bytes
     slot: int
@@ -346,12 +377,21 @@ class RunList(NamedTuple):
     which a later listing gets the runs that were blocked since."""
     cursor: int = 0
     limit: int = 100
+    labels: tuple[bytes, ...] = ()
+    """Only runs that have all of these."""
+    since_ms: int = 0
+    until_ms: int = 0
+    """Only runs with `since_ms` <= `created_ms` < `until_ms`; 0 for no bound."""
+    detailed: bool = False
+    """Asks for the key and the error of each run."""
 
 
 class RunPage(NamedTuple):
     runs: tuple[RunSummary, ...]
     cursor: int
     """0 on the last page. Other pages may be empty too."""
+    is_filtered: bool = False
+    """The request has set a field from `labels` on, and the node has applied them all."""
 
 
 class Expected(NamedTuple):

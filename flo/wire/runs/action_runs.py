@@ -19,7 +19,8 @@ from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
 from flo.wire.messages.labels import json_object, wanted_labels
 from flo.wire.messages.run import FunctionDefine, FunctionInfo, RunDetails, RunStart, Settings, Task
 from flo.wire.messages.run_ids import derived_id, format_id, new_id, parse_id
-from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, RunState
+from flo.wire.messages.workflow import OWN_KEY
+from flo.wire.run_terms import DATA_BYTES_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, RunState
 from flo.wire.status import Reason
 
 STATUS_OF_STATE: Final = (0, 1, 1, 0, 2, 3, 4, 5)
@@ -60,9 +61,15 @@ def start_of(request: ActionInvoke, slot: int, now_ms: int, chance: int) -> RunS
     namespace, action, key = request.namespace, request.action, request.idempotency_key
     run = derived_id(slot, namespace, action, key) if key else new_id(slot, now_ms, chance)
     labels = wanted_labels(request.labels)
+    data, kept = request.input, kept_key(key)
     return RunStart(
-        namespace, run, action, request.input, request.delay_ms, request.priority, labels
+        namespace, run, action, data, request.delay_ms, request.priority, labels, 0, kept
     )
+
+
+def kept_key(key: bytes | None) -> bytes:
+    """What a run keeps of an idempotency key: nothing of one that a client has made up."""
+    return b"" if key is None or key.startswith(OWN_KEY) else key[:KEY_BYTES_MAX]
 
 
 def run_of(details: RunDetails) -> ActionRun:

@@ -2,6 +2,9 @@
 
 The value of a request is a msgpack array of its fields after the namespace, and an answer one of
 all its fields. A post is `[code, payload]`, with the payload that it would have as a request.
+
+The later fields of a start and of a listing are an array of their own in the payload's key, which
+earlier nodes ignore. Later fields of requests and answers are sent only if they are set.
 """
 
 from __future__ import annotations
@@ -15,8 +18,9 @@ from flo.wire.errors import LocalProtocolError, refused
 from flo.wire.kv import v1 as kv_v1
 from flo.wire.limits import check_length, check_namespace
 from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
+from flo.wire.messages.engine import EngineTasks
 from flo.wire.messages.queue import QueueEnqueue
-from flo.wire.messages.run import Functions, RunDetails, RunPage, RunSummary
+from flo.wire.messages.run import Functions, RunDetails, RunPage, Tasks
 from flo.wire.messages.run_rules import Rules, row_of_rules
 from flo.wire.messages.stream import StreamAppend
 from flo.wire.queue import sdk as queue
@@ -63,11 +67,14 @@ class _InNamespace(Packed):
         super().__init__(request, answer)
         self._nested = [at for at, name in enumerate(request.names) if name in ("changes", "posts")]
         self._has_rules = request.names[-1] == "rules"
+        self._later: tuple[object, ...] = request.defaults
 
     def decode_request(self, payload: Payload, value_bytes_max: int) -> object:
         check_length("request", payload.value, REPORT_BYTES_MAX)
         head: tuple[object, ...] = (payload.namespace,)
         fields = head + items_of(unpack(payload.value), "the request")
+        if payload.key and self._later:
+            fields += items_of(unpack(payload.key), "the later fields")[: len(self._later)]
         body: Any = self.request.read(fields, "the request")
         for at in self._nested:
             if body[at]:
@@ -83,23 +90,37 @@ class _InNamespace(Packed):
                 fields[at] = [encode_post(each) for each in fields[at]]
         if self._has_rules and isinstance(fields[-1], Rules):
             fields[-1] = row_of_rules(fields[-1])
-        return Payload(fields[0], b"", pack(fields[1:]))
+        if not self._later:
+            return Payload(fields[0], b"", pack(fields[1:]))
+        first = len(fields) - len(self._later)
+        later = body[first:]
+        key = b"" if later == self._later else pack(later)
+        return Payload(fields[0], key, pack(fields[1:first]))
 
     def encode_result(self, result: object) -> bytes:
         if isinstance(result, Functions):
             return pack(
                 ([(*it[:-1], row_of_rules(it.rules)) for it in result.functions], result.more)
             )
+        if isinstance(result, Tasks):
+            return pack(([_trimmed(task, 3) for task in result.tasks],))
+        if isinstance(result, EngineTasks):
+            return pack(([(it.namespace, _trimmed(it.task, 3)) for it in result.tasks],))
         if isinstance(result, RunPage):
-            return pack(([_row_of(each) for each in result.runs], result.cursor))
-        if isinstance(result, RunDetails) and result.summary is not None:
-            return pack((_row_of(result.summary), *result[1:]))
+            runs = [_trimmed(summary, 3) for summary in result.runs]
+            return pack(_trimmed((runs, result.cursor, result.is_filtered), 1))
+        if isinstance(result, RunDetails):
+            first = None if result.summary is None else _trimmed(result.summary, 3)
+            return pack((first, *_trimmed(result, 2)[1:]))
         return pack(result)
 
 
-def _row_of(summary: RunSummary) -> tuple[object, ...]:
-    """The last field is sent only if it is set."""
-    return summary if summary.blocked else summary[:-1]
+def _trimmed(fields: tuple[object, ...], later: int) -> tuple[object, ...]:
+    """Leaves out the empty fields at the end, at most `later`."""
+    end, least = len(fields), len(fields) - later
+    while end > least and not fields[end - 1]:
+        end -= 1
+    return fields[:end]
 
 
 def packed_row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:

@@ -17,6 +17,7 @@ from flo.wire.limits import (
 )
 from flo.wire.messages import engine, run
 from flo.wire.messages.engine_terms import POSITION_BYTES_MAX, SYSTEM_KEY_BYTES_MAX
+from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.kv import TxnCommitted
 from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.messages.run_rules import CancelOn, Rules
@@ -27,7 +28,7 @@ from flo.wire.messages.secret import (
     SecretOpen,
     SecretSeal,
 )
-from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Maybe, Record, Shape
+from flo.wire.shapes import Answer, Blob, BlobPairs, Bool, Int, Many, Maybe, Record, Shape
 
 FLAG: Final = Bool()
 RUN: Final = Blob(ID_BYTES, ID_BYTES)
@@ -63,9 +64,11 @@ DEFINE: Final = Record(
     run.FunctionDefine, _NAMESPACE, _SLOT, _NAME, Int(0, terms.Define.DELETE.value), SETTINGS, _TEXT
 )
 FUNCTION_LIST: Final = Record(run.FunctionList, _NAMESPACE, _SLOT, ANY_NAME, ANY_NAME, _LIMIT)
-START: Final = Record(
-    run.RunStart, _NAMESPACE, RUN, _NAME, DATA, _MS, _U8, Many(_NAME, terms.LABELS_MAX), _U32
-)
+_LABELS = Many(_NAME, terms.LABELS_MAX)
+PLAIN_START: Final[tuple[Shape, ...]] = (_NAMESPACE, RUN, _NAME, DATA, _MS, _U8, _LABELS, _U32)
+HEADERS: Final = BlobPairs(terms.HEADERS_MAX, terms.HEADERS_BYTES_MAX)
+ORIGIN: Final[tuple[Shape, ...]] = (Blob(0, terms.KEY_BYTES_MAX), HEADERS, Int(0, TIME_MS_MAX))
+START: Final = Record(run.RunStart, *PLAIN_START, *ORIGIN, later=3)
 TAKE: Final = Record(
     run.RunTake,
     _NAMESPACE,
@@ -102,7 +105,9 @@ ORDER: Final = Record(
 )
 GET: Final = Record(run.RunGet, _NAMESPACE, RUN, Maybe(STEP_NUMBER), FLAG, Maybe(_U64), _WAIT)
 AWAIT: Final = Record(run.RunAwait, _NAMESPACE, RUN, _WAIT)
-LIST: Final = Record(run.RunList, _NAMESPACE, _SLOT, _NAME, _U8, _U64, _LIMIT)
+LIST: Final = Record(
+    run.RunList, _NAMESPACE, _SLOT, _NAME, _U8, _U64, _LIMIT, _LABELS, _U64, _U64, FLAG, later=4
+)
 EXPECTED: Final = Many(
     Record(run.Expected, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
 )
@@ -147,10 +152,10 @@ def _all(shape: Shape) -> Many:
 
 _PLAIN = _all(Shape())
 _STEPS = _all(Answer(run.Step))
-_SUMMARY = Answer(run.RunSummary, 1)
+_SUMMARY = Answer(run.RunSummary, 3)
 _RULES = Answer(Rules, 2, cancel_on=_all(Answer(CancelOn)))
 _FUNCTION = Answer(run.FunctionInfo, 1, settings=Answer(run.Settings), counts=_PLAIN, rules=_RULES)
-_TASK = Answer(run.Task, steps=_STEPS)
+_TASK = Answer(run.Task, 3, steps=_STEPS)
 
 FUNCTIONS: Final = Answer(run.Functions, functions=_all(_FUNCTION))
 STARTED: Final = Answer(run.RunStarted)
@@ -160,14 +165,14 @@ TOUCHED: Final = Answer(run.Touched, reasons=_PLAIN)
 ORDERED: Final = Answer(run.Ordered)
 DETAILS: Final = Answer(
     run.RunDetails,
-    1,
+    3,
     summary=Maybe(_SUMMARY),
     steps=_STEPS,
     labels=_PLAIN,
     notes=_all(Answer(run.Note)),
 )
 END: Final = Answer(run.RunEnd)
-PAGE: Final = Answer(run.RunPage, runs=_all(_SUMMARY))
+PAGE: Final = Answer(run.RunPage, 1, runs=_all(_SUMMARY))
 COMMITTED: Final = Answer(TxnCommitted)
 ENGINE_TASKS: Final = Answer(engine.EngineTasks, tasks=_all(Answer(engine.EngineTask, task=_TASK)))
 NOTE_PAGE: Final = Answer(engine.NotePage, notes=_all(Answer(run.Note)))
