@@ -49,7 +49,7 @@ async def _older(
     found: list[RunSummary] = []
     hint = cursor
     while True:
-        runs, cursor = await read(cursor)
+        runs, cursor, _ = await read(cursor)
         found += [each for each in runs if mark is None or _mark_of(each) < mark]
         if not found:
             hint = cursor or hint

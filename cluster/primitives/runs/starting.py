@@ -84,7 +84,7 @@ def start_posted(context: Context, command: Fields) -> Result:
 def start_child(context: Context, command: Fields) -> Result:
     """Starts a run for another one. If that waits for it, it hears of a refusal too."""
     parent, parent_function, step = command[12:15]
-    result = _start(context, command, command[15:], parent, parent_function, step)
+    result = _start(context, command, command[15:], parent, parent_function, step=step)
     if result[0] != 0 and step is not None:
         refuse_caller(context, command[4], command[5], (parent, step), result[1])
     return result
@@ -96,6 +96,7 @@ def _start(
     origin: Fields,
     parent: bytes = b"",
     parent_function: bytes = b"",
+    *,
     step: int | None = None,
 ) -> Result:
     namespace, run_id, name, data, delay_ms, priority, labels, version = command[4:12]

@@ -111,7 +111,9 @@ class Bulk(ABC):
                 if len(runs) == limit or reads == _PAGE_READS:
                     return runs, Position(source, cursor)
                 room = limit - len(runs)
-                found, cursor = await read_page(self._gateway, self._wanted, source, cursor, room)
+                found, cursor, _ = await read_page(
+                    self._gateway, self._wanted, source, cursor, room
+                )
                 runs += found
                 reads += 1
                 if not cursor:

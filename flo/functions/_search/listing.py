@@ -110,7 +110,7 @@ async def newest(gateway: Gateway, wanted: RunFilter, limit: int) -> list[wire.R
         cursor = 0
         while len(found) < limit:
             size = min(limit - len(found), ITEMS_MAX)
-            page, cursor = await read_page(gateway, wanted, source, cursor, size)
+            page, cursor, _ = await read_page(gateway, wanted, source, cursor, size)
             found += page
             if not cursor:
                 break
