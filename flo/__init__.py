@@ -114,6 +114,7 @@ from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.entities import EntityOperations
 from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
 from flo.functions.event_types import Event
+from flo.functions.job_types import Failure, Progress
 from flo.functions.outbox import Outbox
 from flo.functions.projection import Projection
 from flo.functions.projection_types import ProjectionInfo
@@ -310,6 +311,7 @@ __all__ = [
     "EntityOperations",
     "EntitySnapshot",
     "Event",
+    "Failure",
     "FloClient",
     "FloError",
     "Function",
@@ -374,6 +376,7 @@ __all__ = [
     "PayloadTooLargeError",
     "PeekOptions",
     "PendingEntry",
+    "Progress",
     "Projection",
     "ProjectionInfo",
     "ProjectionOperations",

@@ -6,7 +6,7 @@ from typing import Literal
 
 from flo._rpc.call import Call
 from flo._rpc.observer import CallFinished, Reporter
-from flo._rpc.tracing import CallTracer
+from flo._rpc.tracing import CallTracer, untraced
 from flo.exceptions import FloError, NotFoundError
 from flo.wire.messages.core import KvGet, Result
 from flo.wire.status import Reason
@@ -17,12 +17,13 @@ class CallWatch:
 
     def __init__(self, reporter: Reporter, tracer: CallTracer | None) -> None:
         self._reporter = reporter
-        self._tracer = tracer
+        self.tracer = tracer
         self._loop = asyncio.get_running_loop()
 
     async def watch(self, call: Call, work: Coroutine[None, None, Result]) -> Result:
         """Returns or raises the outcome of `work`."""
-        span = None if self._tracer is None else self._tracer.start(call.operation, call.namespace)
+        tracer = None if untraced.get() else self.tracer
+        span = None if tracer is None else tracer.start(call.operation, call.namespace)
         began = self._loop.time()
         error: BaseException | None = None
         try:
@@ -44,9 +45,9 @@ class CallWatch:
             )
             if self._reporter.observer is not None:
                 self._reporter.report(event)
-            if self._tracer is not None and span is not None:
+            if tracer is not None and span is not None:
                 peer = None if call.channel is None else call.channel.endpoint
-                self._tracer.end(span, event, peer)
+                tracer.end(span, event, peer)
 
 
 def _is_answer(call: Call, error: BaseException) -> bool:

@@ -78,6 +78,7 @@ class Caller:
         self._retry = retry
         self._in_flight_max = in_flight_max
         self._watch = watch
+        self.tracer = None if watch is None else watch.tracer
         self.slots = Slots(in_flight_max)
         self.home = Home()
         self.kept = Kept()

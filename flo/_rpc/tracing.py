@@ -1,6 +1,9 @@
 """OpenTelemetry spans, for programs that use it. Others do not need the library."""
 
 import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
 from flo._rpc.endpoints import Endpoint
@@ -14,11 +17,30 @@ if TYPE_CHECKING:
 
 _API = "opentelemetry.trace"
 
+untraced = ContextVar("flo untraced", default=False)
+"""True in a worker outside of the program's code, so that an idle worker makes no spans."""
+
+
+class Tracing:
+    """Turns the spans of calls on or off in a block, and in the tasks that it creates."""
+
+    __slots__ = ("_is_on", "_was_off")
+
+    def __init__(self, *, is_on: bool) -> None:
+        self._is_on = is_on
+        self._was_off = untraced.get()
+
+    def __enter__(self) -> None:
+        untraced.set(not self._is_on)
+
+    def __exit__(self, *_: object) -> None:
+        untraced.set(self._was_off)
+
 
 class CallTracer:
     """Creates a span of kind CLIENT for each call, with the attributes of the database conventions.
 
-    It includes neither keys nor values.
+    It includes neither keys nor values. It also carries traces to runs, and makes their spans.
     """
 
     def __init__(self, tracer: "Tracer") -> None:
@@ -60,6 +82,39 @@ class CallTracer:
                 span.set_status(self._failed)
             span.set_attributes(attributes)
         span.end()
+
+    def headers(self) -> dict[str, str]:
+        """The current trace, as the program's propagators write it."""
+        from opentelemetry.propagate import inject
+
+        carrier: dict[str, str] = {}
+        inject(carrier)
+        return carrier
+
+    @contextmanager
+    def work(
+        self, name: str, attributes: Mapping[str, str | int], headers: Mapping[str, str] | None
+    ) -> Iterator["Span"]:
+        """A current span around a program's code: in the trace that `headers` name, which may be
+        none, or without them a child of the current span."""
+        from opentelemetry import context, propagate, trace
+
+        parent, kind = context.get_current(), trace.SpanKind.INTERNAL
+        if headers is not None:
+            parent, kind = propagate.extract(headers, context.Context()), trace.SpanKind.CONSUMER
+        span = self._tracer.start_span(name, parent, kind, attributes)
+        token = context.attach(trace.set_span_in_context(span, parent))
+        try:
+            yield span
+        finally:
+            context.detach(token)
+            span.end()
+
+    def fail(self, span: "Span", error: BaseException) -> None:
+        if span.is_recording():
+            span.record_exception(error)
+            span.set_attribute("error.type", type(error).__name__)
+            span.set_status(self._failed)
 
 
 def find_tracer(wanted: bool | None) -> CallTracer | None:

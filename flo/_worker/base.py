@@ -4,6 +4,7 @@ import asyncio
 import signal
 from typing import Protocol, Self
 
+from flo._rpc.tracing import Tracing
 from flo._util.signals import listening, watching
 from flo.exceptions import FloError
 
@@ -125,6 +126,7 @@ class BaseWorker:
         self._crew = self._new_crew()
         if self._stopping:  # Another thread has called `stop` while there was no crew to tell.
             return
-        failure = await self._crew.run()
+        with Tracing(is_on=False):
+            failure = await self._crew.run()
         if failure is not None:
             raise failure

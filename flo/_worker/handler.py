@@ -8,6 +8,7 @@ from collections.abc import Callable
 from inspect import isawaitable
 from typing import Any, NamedTuple
 
+from flo._rpc.tracing import Tracing
 from flo._util.cancellation import is_interruption
 
 
@@ -32,8 +33,9 @@ async def run_handler(
     limit = asyncio.timeout(limit_s)
     try:
         async with limit:
-            work = handler()
-            return Ended(await work) if isawaitable(work) else Ended(error=NotAsyncError())
+            with Tracing(is_on=True):
+                work = handler()
+                return Ended(await work) if isawaitable(work) else Ended(error=NotAsyncError())
     except asyncio.CancelledError as error:
         if is_interruption(error):
             raise

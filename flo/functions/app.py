@@ -38,6 +38,7 @@ from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.schedules import Schedule, check_name, schedule_of
 from flo.functions._store.secrets import declared
 from flo.functions._store.values import Codec, annotated, annotation_of, codec_of
+from flo.functions.job_types import Failure
 from flo.functions.projection import Projection, State
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run_rules import Rules, Settings
@@ -101,6 +102,7 @@ class Function(Generic[In, Out]):
         self._middleware = middleware
         """The list of its app, which may still grow."""
         self._lifespan = lifespan
+        self._on_failure: Function[Failure, Any] | None = None
         self._is_strict = policy.is_strict
         self._run_options = run_options
         """The options with other values than their defaults that only a run obeys."""
@@ -276,6 +278,7 @@ class _Decorator(Protocol):
         overlap: bool = ...,
         coalesce: bool = ...,
         inherit_priority: bool = ...,
+        on_failure: Callable[..., object] | None = ...,
     ) -> "_Decorator": ...
 
 
@@ -432,6 +435,7 @@ class App:
         overlap: bool = True,
         coalesce: bool = False,
         inherit_priority: bool = False,
+        on_failure: Callable[..., object] | None = None,
     ) -> object:
         """A decorator that adds a function. Times as numbers are seconds. Raises ValidationError.
 
@@ -458,6 +462,8 @@ class App:
         overlap: whether a scheduled run starts while the previous one has not ended.
         coalesce: whether a scheduled time is skipped while no worker has begun the previous run.
         inherit_priority: whether the runs that it starts get its priority by default.
+        on_failure: code that gets a `flo.Failure` when a run has failed or timed out for good. It
+            runs as the function "<name>.on_failure".
 
         The signature has the defaults of edition 1. Those of edition 2 are attempts=20,
         backoff=(1, "5m"), keep_failed="14d", overlap=False, and True for the other four above.
@@ -502,14 +508,37 @@ class App:
                 inherit_priority=bool(inherit_priority),
             ),
         )
-        return partial(self._add, make, name) if code is None else self._add(make, name, code)
+        add = partial(self._add, make, name, on_failure)
+        return add if code is None else add(code)
 
     def _add(
-        self, make: Callable[..., Function[Any, Any]], name: str | None, code: Callable[..., object]
+        self,
+        make: Callable[..., Function[Any, Any]],
+        name: str | None,
+        on_failure: Callable[..., object] | None,
+        code: Callable[..., object],
     ) -> Function[Any, Any]:
         if not callable(code):
             raise ValidationError(f"{code!r} is no function: give a name as name={code!r}")
         function = make(code, getattr(code, "__name__", "") if name is None else name)
-        if self._functions.setdefault(function.name, function) is not function:
+        if function.name in self._functions:
             raise ValidationError(f"the app has two functions {function.name!r}: give one a name=")
+        if on_failure is not None:
+            function._on_failure = self._add_handler(function, on_failure)
+        self._functions[function.name] = function
         return function
+
+    def _add_handler(self, failing: Function[Any, Any], given: object) -> Function[Failure, Any]:
+        name, own = f"{failing.name}.on_failure", given if isinstance(given, Function) else None
+        code = given if own is None else own._code
+        if not callable(code) or _parameters_of(code, name)[1] is None:
+            raise ValidationError(
+                f"on_failure of {given!r:.80}: give a function that takes a flo.Failure"
+            )
+        handler = self.function(name=name, secrets=own._secrets if own else ())(code)
+        handler._input = codec_of(Failure)
+        settings = (own or handler)._settings
+        # Its key prevents a second run only while it is kept, so it outlasts the failed run.
+        keep_ms = max(settings.keep_ms, failing._settings.keep_ms, failing._policy.keep_failed_ms)
+        handler._settings = settings._replace(keep_ms=keep_ms)
+        return handler

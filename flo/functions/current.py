@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from flo.exceptions import ValidationError
 from flo.functions._runtime.scope import NOT_ENTERED, Running, running
-from flo.functions._store.schedules import slot_of_run
+from flo.functions._store.progress_values import encode_progress
 from flo.wire.messages.run_ids import format_id
 
 if TYPE_CHECKING:
@@ -71,16 +71,10 @@ class CurrentRun:
 
     @property
     def scheduled_at(self) -> datetime | None:
-        """The time of the function's `every=` for which the run was started, in UTC, however late
-        it executes. None for other runs."""
-        scope = self._scope
-        function, gateway = scope.function, scope.host.gateway
-        if function._schedule is None:
-            return None
-        ms = slot_of_run(
-            gateway, function._encoded_name, function._schedule, scope.run, scope.created_ms
-        )
-        return None if ms is None else datetime.fromtimestamp(ms / 1000, UTC)
+        """When the run was due, in UTC, however late it executes: the time of its schedule, or the
+        end of its delay. None if it was started with neither."""
+        ms = self._scope.scheduled_ms
+        return datetime.fromtimestamp(ms / 1000, UTC) if ms else None
 
     @property
     def state(self) -> Any:
@@ -103,6 +97,22 @@ class CurrentRun:
         """The logger `flo.worker.run`, silent during replays. Its messages begin with the run's id,
         and its records have the attributes `run_id`, `function`, `step` and `attempt`."""
         return _RunLogger(self)
+
+    def set_progress(self, done: float, total: float | None = None, message: str = "") -> None:
+        """Says how far the run has come, for `RunDetails.progress`. It returns at once: the latest
+        value is stored once a second, and when the attempt ends. A replay sets nothing.
+
+        message: its first 200 bytes are kept.
+
+        Example:
+            @App(edition=2).function
+            def resize(images: list[str]) -> None:
+                for done, image in enumerate(images):
+                    current_run().set_progress(done, len(images), image)
+        """
+        data, writer = encode_progress(done, total, message), self._scope.progress
+        if writer is not None and not self.is_replaying:
+            writer.set(data)
 
 
 class _RunLogger(_Adapter):

@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from typing import Literal, TypeAlias, get_args
 
+from flo.functions.job_types import Progress
+
 State: TypeAlias = Literal[
     "ready", "running", "waiting", "delayed", "completed", "failed", "cancelled", "timed_out"
 ]
@@ -125,6 +127,8 @@ class RunDetails:
     parent: str | None
     steps: tuple[RunStep, ...]
     notes: tuple[RunNote, ...]
+    progress: Progress | None = None
+    """The latest that its code has set. Its past values are not kept."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -88,8 +88,12 @@ class FunctionWorker(BaseWorker):
 
     async def _work(self) -> None:
         from flo.functions._runtime import lifespan
+        from flo.functions._runtime.failure_handlers import searching
 
-        async with lifespan.entered(self._app._lifespan) as self._state:
+        async with (
+            lifespan.entered(self._app._lifespan) as self._state,
+            searching(self._gateway, self._app),
+        ):
             await super()._work()
 
     def _new_crew(self) -> Shift:

@@ -15,7 +15,19 @@ from flo.web import _json
 from flo.web._answers import JSON, Document, cursor_of, value_fields
 from flo.web._inputs import REQUIRED, Field, Integer, Kind, Name, Pattern, Span
 from flo.web._route import PAGE, PREFIX, WAIT, Raw, Request, Routes
-from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
+from flo.web._schemas import (
+    FLAG,
+    INTEGER,
+    NUMBER,
+    TEXT,
+    array,
+    nullable,
+    page,
+    record,
+    told,
+    value,
+    words,
+)
 from flo.wire.limits import TTL_MS_MAX, U8_MAX
 from flo.wire.messages.labels import json_object, offered_labels
 from flo.wire.messages.run import FunctionInfo, RunAwait
@@ -88,6 +100,7 @@ _DETAILS = record(
     parent=nullable(TEXT),
     steps=array(_STEP),
     notes=array(record(kind=TEXT, detail=TEXT, at_ms=INTEGER)),
+    progress=nullable(record(done=NUMBER, total=nullable(NUMBER), message=TEXT)),
 )
 _FUNCTION = record(
     function=TEXT,
@@ -203,6 +216,7 @@ async def get_run(request: Request) -> Document:
         "parent": run.parent,
         "steps": list(map(_step, run.steps)),
         "notes": list(map(asdict, run.notes)),
+        "progress": run.progress and asdict(run.progress),
     }
 
 

@@ -91,6 +91,8 @@ class Program:
 
     # --- for its coroutines ---
 
+    tracer = None
+
     def gateway_of(self, namespace: bytes) -> Gateway:
         return Gateway(lambda: cast("Caller", self), namespace)
 

@@ -111,7 +111,8 @@ def show(settings: Settings, run_id: str, *, follow: bool) -> None:
     With --follow the exit code is 1 unless the run completes.
 
     \b
-    JSON: {"why", "input", "output", "outcome", "traceback", "labels", "parent", "steps", "notes"}
+    JSON: {"why", "input", "output", "outcome", "traceback", "labels", "parent", "steps", "notes",
+           "progress"}
       and the fields of flo run ls; with --follow on a line for each change
 
     \b

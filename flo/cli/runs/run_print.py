@@ -42,6 +42,7 @@ def fields(run: RunDetails, why: Sequence[str]) -> dict[str, object]:
         "parent": run.parent,
         "steps": [_step_fields(step) for step in run.steps],
         "notes": [asdict(note) for note in run.notes],
+        "progress": run.progress and asdict(run.progress),
     }
 
 
@@ -56,6 +57,7 @@ def print_run(run: RunDetails, why: Sequence[str]) -> None:
     print_fact("run", status.id)
     print_fact("function", status.function + f", version {status.version}" * bool(status.version))
     _print_state(run, why)
+    print_fact("progress", run.progress and str(run.progress))
     print_fact("input", brief(run.input, _VALUE_CHARACTERS))
     print_fact("labels", ", ".join(run.labels))
     print_fact("priority", status.priority)

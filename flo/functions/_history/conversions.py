@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import fields, replace
 
 from flo.functions._history.edits import edit_in
+from flo.functions._store.progress_values import progress_in
 from flo.functions._store.step_marks import PAGE_NOTE
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.run_types import STATES, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
@@ -14,6 +15,8 @@ from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 TRACEBACK = b"traceback"
 """The kind of the note in which a worker tells where the code has failed."""
+HIDDEN_NOTES = (PAGE_NOTE, TRACEBACK)
+"""Kinds that are no events of a run's history."""
 
 _LISTED = tuple(each.name for each in fields(RunInfo) if each.name != "traceback")
 _OTHER_ENDS = (b"retried", b"continued", b"lost", b"cancelled")
@@ -88,7 +91,7 @@ def _error_of(run: wire.RunDetails) -> str | None:
 def _traceback_in(notes: Sequence[wire.Note]) -> str | None:
     for note in reversed(notes):
         if note.kind == TRACEBACK:
-            return text_of(note.detail)
+            return text_of(note.detail) or None
         if note.kind in _OTHER_ENDS:
             break
     return None
@@ -97,8 +100,11 @@ def _traceback_in(notes: Sequence[wire.Note]) -> str | None:
 def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
     assert run.summary is not None, "the run has changed"
     state = run.summary.state
+    status = whole_status_of(run)
+    if any(each.kind == StepKind.TRY and each.status == StepStatus.OPEN for each in steps):
+        status = replace(status, traceback=_traceback_in(run.notes))
     return RunDetails(
-        status=whole_status_of(run),
+        status=status,
         input=run.input,
         output=run.output if state == RunState.COMPLETED else None,
         outcome=text_of(run.outcome),
@@ -106,7 +112,8 @@ def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
         labels=tuple(text_of(each) for each in run.labels if not each.startswith(MARK)),
         parent=format_id(run.parent) if run.parent else None,
         steps=tuple(step_of(*each) for each in enumerate(steps)),
-        notes=tuple(_note_of(each) for each in run.notes if each.kind != PAGE_NOTE),
+        notes=tuple(_note_of(each) for each in run.notes if each.kind not in HIDDEN_NOTES),
+        progress=progress_in(run.memo),
     )
 
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from flo._util.display import span
+from flo.functions._history.conversions import HIDDEN_NOTES
 from flo.functions._history.core import End, History, has_succeeded
 from flo.functions._store import step_ids
-from flo.functions._store.step_marks import PAGE_NOTE
 from flo.functions._store.values import text_of
 from flo.functions.run_types import STATES, RunEntry
 from flo.wire.messages.run import Step
@@ -163,7 +163,7 @@ def _note_marks(history: History) -> Iterator[Mark]:
         expected = number + 1
         if number in history.edits:
             yield mark(note.at_ms, 3 * number + 2, f"step.{history.edits[number].kind}", number)
-        elif number not in causes and note.kind != PAGE_NOTE:
+        elif number not in causes and note.kind not in HIDDEN_NOTES:
             yield mark(note.at_ms, 3 * number + 2, _NOTE_TYPES.get(note.kind, "note"), number)
     if trimmed is not None:
         yield trimmed

@@ -53,6 +53,7 @@ def past_of(history: History, at_ms: int) -> Past:
         output=output,
         outcome=history.run.outcome if end is not None and end.retry is None else b"",
         error=error,
+        memo=b"",
         notes=tuple([it._replace(detail=it.detail[:TEXT_BYTES_MAX]) for it in notes[-NOTES_MAX:]]),
     )
     return Past(run, steps)

@@ -9,18 +9,28 @@ from typing import Any, cast
 
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
-from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerError, ValidationError
+from flo.exceptions import (
+    FloError,
+    LeaseLostError,
+    NotConnectedError,
+    ServerError,
+    StepError,
+    ValidationError,
+)
 from flo.functions import blocking
 from flo.functions._history.calls import read_notes
-from flo.functions._runtime import refusals, saga
+from flo.functions._runtime import refusals, saga, tracebacks
 from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_ms
+from flo.functions._runtime.failure_handlers import start_handler
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
+from flo.functions._runtime.progress_writer import ProgressWriter
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.scope import Running, Scope, running
 from flo.functions._runtime.steps import Rules, is_permanent
+from flo.functions._runtime.telemetry import observe
 from flo.functions._runtime.time_limits import Pending, TimeLimit, limited, overdue
 from flo.functions._runtime.timed_out import GRACE_S, RETRY_MS
 from flo.functions._store.gateway import Gateway, verify_input
@@ -42,6 +52,7 @@ _SEALED_MS = 30_000
 _NOT_UPGRADED = (Reason.UNKNOWN_OP.name, Reason.MALFORMED.name, Reason.OUT_OF_RANGE.name)
 _CANNOT_CONTINUE = "ctx.continue_as_new needs a cluster at level 15: finish the upgrade to 0.13.0"
 _UPGRADE_LOOK_MS = 5000
+_FAILURES = (Next.AGAIN, Next.FAIL)
 _AFTER_TIMED_OUT_CODE = Ending(Next.RELEASE, amount=RETRY_MS)
 
 _logger = logging.getLogger("flo.worker")
@@ -73,7 +84,9 @@ class Attempt:
         """Needs the seat, and leaves it before the last report."""
         outer = running.get()
         self.enter()
+        self._scope.progress = progress = ProgressWriter(self._journal)
         try:
+            self._scope.observation = observe(self._host.gateway.tracer, self.task.headers)
             if self.task.failures > FAILURES_AT_ONCE and await self._delay_after_crash():
                 return
             if self._function._has_context:
@@ -84,21 +97,60 @@ class Attempt:
                 ending = await self._call()
             if self.timeouts.has_expired:
                 ending = await self._after_timeout(ending)
+            if ending.next in _FAILURES:
+                await self._keep_traceback(ending)
+            if progress.is_used:
+                await progress.drain()
             await (self._continue if ending.next is Next.CONTINUE else self._report)(ending)
+            if (handler := self._function._on_failure) is not None and self._is_final(ending):
+                with suppress(FloError):  # A search finds the run later.
+                    await start_handler(self._host.gateway, handler, self.task.run)
             if self._replay is not None and (self._replay.has_received or self.task.step_count):
                 await self._warn_of_unread(ending, has_received=self._replay.has_received)
         except FloError as error:
             await self._give_up(error)
         finally:
             running.set(outer)
-            if self._replay is not None:
-                alive = [each for each in self._replay.cancelled if not each.done()]
-                self._replay.cancelled.clear()
-                self._replay.undos.clear()
-                if alive:
-                    limit_s = GRACE_S if self.timeouts.has_expired else _CLEANUP_S
-                    await asyncio.wait(alive, timeout=limit_s)
-            self._scope.close()
+            try:
+                if self._replay is not None:
+                    await self._clean_up(self._replay)
+            finally:
+                self._scope.close()
+
+    async def _clean_up(self, replay: Replay) -> None:
+        alive = [each for each in replay.cancelled if not each.done()]
+        replay.cancelled.clear()
+        replay.undos.clear()
+        if alive:
+            await asyncio.wait(alive, timeout=GRACE_S if self.timeouts.has_expired else _CLEANUP_S)
+
+    def _log_failure(self, error: BaseException) -> None:
+        if self._scope.observation is not None:
+            self._scope.observation.fail(error)
+        _logger.error("%s failed", self, exc_info=error)
+
+    async def _keep_traceback(self, ending: Ending) -> None:
+        """A rollback keeps that of the failure which has begun it."""
+        journal, error = self._journal, self.error
+        if journal.rollback is not None:
+            return
+        if error is None or describe(error) != ending.output:
+            # An empty one hides that of an earlier failure.
+            journal.traceback = b"" if self.task.failures or journal.count else None
+            return
+        first = error
+        while isinstance(first, BaseExceptionGroup):
+            first = first.exceptions[0]
+        if isinstance(first, StepError) and (of_step := await self._traceback_of(first.step)):
+            journal.traceback = tracebacks.after_step(of_step, first)
+        else:
+            journal.traceback = tracebacks.format_error(error)
+
+    async def _traceback_of(self, step: str) -> bytes | None:
+        """A step that has failed in this task, or in an earlier one."""
+        if step in self._scope.failed_steps or not self.task.step_count:
+            return self._scope.failed_steps.get(step)
+        return tracebacks.of_step_in(await self._notes(), step)
 
     def enter(self) -> None:
         """Makes this the current run of the calling task."""
@@ -190,7 +242,7 @@ class Attempt:
             if self._replay is not None and self._journal.undos and not self._is_final(ending):
                 self._ahead = without_wind_down(self._ahead, self._replay.tree.paths())
             if self._journal.rollback is None and not self._is_known_as_blocked():
-                _logger.error("%s failed", self, exc_info=error)
+                self._log_failure(error)
             return ending
 
     def _is_known_as_blocked(self) -> bool:
@@ -200,7 +252,7 @@ class Attempt:
         journal = self._journal
         if journal.stored or await self.had_fitting_code(self._host.gateway, self.task.run):
             return blocked(f"the code cannot read an input that earlier code could: {error}")
-        _logger.error("%s failed", self, exc_info=error)
+        self._log_failure(error)
         is_left = self._function._policy.leaves_input
         return Ending(Next.AGAIN if is_left else Next.FAIL, describe(error))
 
@@ -270,6 +322,8 @@ class Attempt:
         replay = self._replay = self._scope.replay = Replay(
             self._host, task, self._journal, self.seat, self._function._policy
         )
+        if self._scope.progress is not None:
+            self._scope.progress.replay = replay
         replay.encode_input = self._function._encode_input
         if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
             saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.
@@ -282,7 +336,7 @@ class Attempt:
         ending = await self._replay_code(replay)
         if replay.refusal is not None:
             self.error = replay.refusal
-            _logger.error("%s failed", self, exc_info=self.error)
+            self._log_failure(replay.refusal)
             return ending
         if journal.is_stopped:
             return Ending(Next.RELEASE)  # The cluster begins the rollback.
@@ -321,6 +375,7 @@ class Attempt:
     async def _roll_back(self, replay: Replay, failure: Ending) -> Ending:
         journal, settings = self._journal, self._function._settings
         if journal.rollback is None:
+            await self._keep_traceback(failure)
             saga.begin(journal, failure.output)
         backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
         rules = Rules(settings.attempts, backoff_ms, settings.task_ms or None)

@@ -4,9 +4,11 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
+from flo._rpc.tracing import Tracing
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError
 from flo.functions._runtime.blocked import Blocks, keep_unblocking
+from flo.functions._runtime.failure_handlers import searching
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.ownership import Ownership
 from flo.functions._runtime.presence import Presence
@@ -28,15 +30,16 @@ async def present(
         for each in keepers:
             each.cancel()
 
-    beating = asyncio.create_task(presence.keep(drain), name="flo endpoint")
+    with Tracing(is_on=False):
+        beating = asyncio.create_task(presence.keep(drain), name="flo endpoint")
     try:
         await presence.listed.wait()
-        for partition in ownership.partitions:
-            keeping = ownership.keep(partition, may_refuse=False)
-            keepers.append(asyncio.create_task(keeping, name="flo endpoint"))
-        unblocking = keep_unblocking(gateway, list(app.functions.values()), blocks)
-        keepers.append(asyncio.create_task(unblocking, name="flo endpoint"))
-        yield
+        keeping = [ownership.keep(each, may_refuse=False) for each in ownership.partitions]
+        keeping.append(keep_unblocking(gateway, list(app.functions.values()), blocks))
+        with Tracing(is_on=False):
+            keepers += [asyncio.create_task(each, name="flo endpoint") for each in keeping]
+        async with searching(gateway, app):
+            yield
     finally:
         drain()
         beating.cancel()

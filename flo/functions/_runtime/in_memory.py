@@ -169,6 +169,10 @@ class Rehearsal(Gateway):
     def partition_count(self) -> int:
         return 1
 
+    @property
+    def tracer(self) -> None:
+        return None
+
     def now_ms(self) -> int:
         return self._now_ms
 
@@ -224,7 +228,13 @@ class Rehearsal(Gateway):
         blank = wire.RunSummary._make([0] * len(wire.RunSummary._fields))
         summary = blank._replace(change=run.order, order=run.order, priority=run.start.priority)
         summary = summary._replace(state=run.state, messages=sum(map(len, run.messages.values())))
-        return wire.RunDetails(summary, tuple(run.steps[body.first_step :]), notes=notes)
+        steps, summary = tuple(run.steps[body.first_step :]), summary._replace(run=body.run)
+        return wire.RunDetails(summary, steps, run.output, input=run.start.input, notes=notes)
+
+    async def start(self, target: Target, body: wire.RunStart) -> wire.RunStarted:
+        """Of an `on_failure` handler, which like a started run does not really run."""
+        self._posts.append(body)
+        return wire.RunStarted(existed=False)
 
     async def write(self, body: Body, slot: int) -> wire.Reported:
         if not isinstance(body, wire.RunReport):

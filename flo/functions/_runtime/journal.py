@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from flo._rpc.retry_loop import insist
 from flo.exceptions import LeaseLostError, NotFoundError
 from flo.functions._editions import Policy
+from flo.functions._history.conversions import TRACEBACK
 from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.progress import Progress
@@ -130,6 +131,7 @@ class Journal:
         "memo",
         "mismatches",
         "new_marks",
+        "new_progress",
         "notes",
         "outcome",
         "progress",
@@ -137,6 +139,7 @@ class Journal:
         "stop",
         "stored",
         "timeouts",
+        "traceback",
         "undos",
     )
 
@@ -183,6 +186,10 @@ class Journal:
         """The steps without which the run goes on: from an accepted one to its record."""
         self.notes: tuple[wire.Note, ...] = ()
         """For the next report."""
+        self.traceback: bytes | None = None
+        """Of the latest failure. A report has room for one."""
+        self.new_progress: bytes | None = None
+        """The latest that the code has set, from any thread."""
         self.expects_undo = False
         """Code that has `ctx.compensate` has asked for a step or a call."""
         self.is_guarded = self.memo == COMPENSATES
@@ -566,6 +573,11 @@ class Journal:
             memo=memo,
             posts=tuple(posts),
         )
+        if self.traceback is not None:
+            body = body._replace(notes=(*body.notes, wire.Note(TRACEBACK, self.traceback)))
+            self.traceback = None
+        if self.new_progress is not None:
+            self.marks.set_progress(self.new_progress)
         if ending.blocks:
             body = self._blocking(body)
         (body, pages), self.notes = self._with_marks(body), ()

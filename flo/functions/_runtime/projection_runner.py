@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from flo._rpc.retry_loop import insist
+from flo._rpc.tracing import Tracing
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import ConflictError, FloError
@@ -158,7 +159,8 @@ class Runner:
             # The first one may have failed before.
             call = partial(projection._code, item.event if done else item.anew())
             try:
-                await (call() if projection._is_async else self._host.run_blocking(call))
+                with Tracing(is_on=True):
+                    await (call() if projection._is_async else self._host.run_blocking(call))
             except FAILURES as error:
                 if is_interruption(error):
                     raise

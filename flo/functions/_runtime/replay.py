@@ -556,9 +556,10 @@ class Replay:
             self.failure = _STOPPED
             self._alarm = self._loop.call_later(_WIND_DOWN_S, self.end, _STOPPED)
         else:
-            self._alarm = self._loop.call_later(_ASK_S, self._ask_now)
+            self._alarm = self._loop.call_later(_ASK_S, self.checkpoint_now)
 
-    def _ask_now(self) -> None:
+    def checkpoint_now(self) -> None:
+        """Also without a new step."""
         self._must_ask = True
         self._sync_now()
 

@@ -5,7 +5,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from flo.functions._runtime.host import Host
+    from flo.functions._runtime.progress_writer import ProgressWriter
     from flo.functions._runtime.replay import Replay
+    from flo.functions._runtime.telemetry import Observation
     from flo.functions.app import Function
     from flo.wire.messages.run import Task
 
@@ -16,14 +18,30 @@ NOT_ENTERED = object()
 class Scope:
     """One task. A context may outlive it, as in a pool's connection, so `close` drops its data."""
 
-    __slots__ = ("created_ms", "function", "host", "replay", "run")
+    __slots__ = (
+        "created_ms",
+        "failed_steps",
+        "function",
+        "host",
+        "observation",
+        "progress",
+        "replay",
+        "run",
+        "scheduled_ms",
+    )
 
     def __init__(self, host: "Host", function: "Function[Any, Any]", task: "Task") -> None:
         self.host = host
         self.function = function
         self.run = task.run
         self.created_ms = task.created_ms
+        self.scheduled_ms = task.scheduled_ms
         self.replay: Replay | None = None
+        self.progress: ProgressWriter | None = None
+        """None where nothing is stored."""
+        self.observation: Observation | None = None
+        self.failed_steps: dict[str, bytes] = {}
+        """The tracebacks of the latest ones, by name."""
 
     @property
     def is_replaying(self) -> bool:
@@ -35,7 +53,12 @@ class Scope:
         return bool(replay.journal.stored) and replay.journal.count <= replay.task.step_count
 
     def close(self) -> None:
-        self.replay = None
+        if self.progress is not None:
+            self.progress.close()
+        if self.observation is not None:
+            self.observation.close()
+        self.replay = self.progress = self.observation = None
+        self.failed_steps.clear()
 
 
 class Running(NamedTuple):

@@ -15,11 +15,12 @@ from flo.functions._runtime.branches import current
 from flo.functions._runtime.journal import Entry
 from flo.functions._runtime.marking import mark_of_values
 from flo.functions._runtime.replay import Replay
-from flo.functions._runtime.scope import Running, running
+from flo.functions._runtime.scope import Running, Scope, running
 from flo.functions._runtime.time_limits import limited
+from flo.functions._runtime.tracebacks import format_step
 from flo.functions._store.event_records import Event, data_of
 from flo.functions._store.gateway import Target, result_codec, verify_input
-from flo.functions._store.step_marks import Mark
+from flo.functions._store.step_marks import PAGE_STEPS, Mark
 from flo.functions._store.values import Codec, cut, describe, text_of
 from flo.functions.outbox import Letter, letter_of
 from flo.wire.messages.engine_terms import Listen, encode_listen
@@ -35,6 +36,7 @@ _TRY = StepKind.TRY.value
 _PREFIXES = {kind: kind.name.lower().encode() + b":" for kind in StepKind}
 _PERMANENT = (NonRetryableError, StepError, ValidationError)
 _DOUBLINGS_MAX = 48
+_TRACEBACKS_MAX = 16
 
 _logger = logging.getLogger("flo.worker")
 
@@ -141,6 +143,7 @@ async def _try(
     current.set(None)
     outer = running.get()
     running.set(outer and build(Running, (outer.scope, name, tries, rules.attempts)))
+    observation = outer and outer.scope.observation and outer.scope.observation.of_step()
     try:
         begun = replay.host.run_step(name, work)
         if rules.timeout_ms is not None:
@@ -155,6 +158,8 @@ async def _try(
         running.set(outer)
         replay.tree.loose.add(branch)
         replay.running -= 1
+        if observation:
+            observation.close(failure)
     took_ms = round((perf_counter() - began_s) * 1000)
     if failure is None:
         try:
@@ -164,11 +169,24 @@ async def _try(
         return replay.finish(build(NewStep, (*place, _DONE, output, took_ms, b"", False)))
     run = replay.task.run
     _logger.warning("run %s: try %d of %r failed", format_id(run), tries, name, exc_info=failure)
+    if outer is not None and replay.journal.rollback is None:
+        _keep_traceback(replay, outer.scope, name, failure)
     if tries >= rules.attempts or is_permanent(failure):
         return replay.finish(NewStep(*place, _FAILED, describe(failure), took_ms))
     place = place.part(tries)._replace(kind=_TRY)
     pause_ms = backoff_ms(*rules.backoff_ms, tries, run + place.id)
     return replay.add(NewStep(*place, _OPEN, describe(failure), pause_ms))
+
+
+def _keep_traceback(replay: Replay, scope: Scope, name: str, failure: BaseException) -> None:
+    kept = scope.failed_steps
+    kept.pop(name, None)
+    kept[name] = format_step(name, failure)
+    if len(kept) > _TRACEBACKS_MAX:
+        del kept[next(iter(kept))]
+    # A run keeps a limited number of notes, and a longer run needs them for its marks.
+    if replay.journal.count < PAGE_STEPS:
+        replay.journal.traceback = kept[name]
 
 
 def backoff_ms(first_ms: int, most_ms: int, failures: int, seed: bytes) -> int:

@@ -9,6 +9,7 @@ from typing import Any, Protocol, TypeAlias, TypeVar, cast
 
 from flo._rpc.caller import Caller
 from flo._rpc.retry_loop import persist
+from flo._rpc.tracing import CallTracer
 from flo._validation.checks import within
 from flo._validation.names import encode_key
 from flo.argument_types import Duration
@@ -87,6 +88,10 @@ class Gateway:
     def partition_count(self) -> int:
         return self._caller().partition_count
 
+    @property
+    def tracer(self) -> CallTracer | None:
+        return self._caller().tracer
+
     @cached_property
     def events(self) -> EventLog:
         return EventLog(self)
@@ -150,8 +155,17 @@ class Gateway:
             labels_of(labels, LABELS_MAX - _has_cancel_on(target)),
             version,
             given,
-            () if headers is None else headers_of(headers),
+            self._trace_headers() if headers is None else headers_of(headers),
         )
+
+    def _trace_headers(self) -> wire.Headers:
+        if (tracer := self.tracer) is None:
+            return ()
+        found = tracer.headers()
+        try:
+            return headers_of(found)
+        except ValidationError:  # Large baggage must not fail the start.
+            return headers_of({name: found[name] for name in found.keys() & {"traceparent"}})
 
     async def start(self, target: Target, body: wire.RunStart) -> wire.RunStarted:
         slot = slot_of_id(body.run)

@@ -36,7 +36,6 @@ _PRIORITY = 200
 """A slot does not wait behind a backlog of workflow steps."""
 _LATER_FIELDS = ("overlap", "coalesce", "seconds")
 """Stored only if they are set, so a worker of 0.12.0 finds its schedule unchanged."""
-_SLOTS_TRIED = 64
 
 
 class Schedule(NamedTuple):
@@ -283,19 +282,6 @@ class Place:
 def run_of_slot(gateway: "Gateway", function: bytes, slot_ms: int) -> bytes:
     # A caller's idempotency key has no NUL, so it never names the run of a slot.
     return derived_id(gateway.home(function), gateway.namespace, function, b"\0slot %d" % slot_ms)
-
-
-def slot_of_run(
-    gateway: "Gateway", function: bytes, schedule: Schedule, run: bytes, created_ms: int
-) -> int | None:
-    """The slot that has started a run. Only its id tells, so those near its creation are tried."""
-    slots = slots_of(schedule)
-    slot_ms = slots.after(created_ms) or slots.latest(created_ms)
-    for _ in range(_SLOTS_TRIED):
-        if slot_ms is None or run_of_slot(gateway, function, slot_ms) == run:
-            return slot_ms
-        slot_ms = slots.latest(slot_ms - 1)
-    return None
 
 
 def restart(namespace: bytes, run: bytes, reason: bytes) -> tuple[Post, ...]:

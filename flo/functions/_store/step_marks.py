@@ -6,7 +6,8 @@ They are a part of the run's memo, which every release keeps and none shows. The
 
 The first of the four is 0 for no mark, 1 for one without code, and else 2 + the index of a name.
 The other three are the digest. A first line of digits is no name, but `Marks.inserted`.
-`@strict` among the names says that the run is strict.
+`@strict` among the names says that the run is strict. A name that begins with `@progress ` has
+the run's progress; it is replaced in its place, so that the indexes of the others stay.
 
 A report replaces the whole memo, so a long run's rows move to its notes, in pages of 200 steps.
 A first line `@pages N` says that the memo's rows begin behind N pages. Such a note has the page's
@@ -27,6 +28,7 @@ _SIZE = 1 + DIGEST_BYTES
 _NAMES_MAX = 254
 _LINE_BYTES = 6
 _STRICT = b"@strict"
+_PROGRESS = b"@progress "
 _PAGES = b"@pages "
 PAGE_STEPS = 200
 """The note of so many is never cut."""
@@ -70,6 +72,22 @@ class Marks:
 
     def make_strict(self) -> None:
         self._names.append(_STRICT)
+
+    @property
+    def progress(self) -> bytes:
+        found = (each for each in self._names if each.startswith(_PROGRESS))
+        return next(found, b"").removeprefix(_PROGRESS)
+
+    def set_progress(self, data: bytes) -> None:
+        """Does nothing if the names leave no room. `data` has neither a newline nor a NUL."""
+        old, line = self.progress, _PROGRESS + data
+        if data == old or self.size_for(STEPS_MAX) + len(line) >= MARKS_BYTES_MAX:
+            return
+        if old:
+            self._names[self._names.index(_PROGRESS + old)] = line
+        else:
+            self._names.append(line)
+        self.is_changed = True
 
     def size_for(self, count: int) -> int:
         """Their bytes with so many steps."""
