@@ -17,7 +17,7 @@ from flo.functions._runtime.host import Host
 from flo.functions._runtime.ownership import Ownership
 from flo.functions._runtime.presence import Presence
 from flo.functions._runtime.projection_runner import Runner
-from flo.functions._store.gateway import BLOCK_MS
+from flo.functions._runtime.taking import Batch, Taker, Turns
 from flo.functions._store.leases import LeaseKeeper, lease_of
 from flo.functions.app import App
 from flo.wire.messages.run import RunTake, Served, Task
@@ -45,6 +45,12 @@ async def _define(ownership: Ownership, partition: int, defined: asyncio.Event) 
     await insist(partial(ownership.announce, partition))
 
 
+async def _give_back(leases: LeaseKeeper, attempt: Attempt) -> None:
+    attempt.is_reporting = True
+    with suppress(FloError):  # Then its lease ends.
+        await insist(partial(leases.release, [lease_of(attempt.task)]))
+
+
 class Crew:
     """One run of a worker."""
 
@@ -61,6 +67,7 @@ class Crew:
         self._working: dict[asyncio.Task[None], Attempt] = {}
         self._leases: dict[int, LeaseKeeper] = {}
         """By partition."""
+        self._turns = Turns(self._room)
         self._takers: list[asyncio.Task[None]] = []
         self._keepers: list[asyncio.Task[None]] = []
         self._stopped = asyncio.Event()
@@ -167,17 +174,11 @@ class Crew:
             await host.freed.wait()
 
     async def _take(self, take: RunTake, defined: asyncio.Event) -> None:
-        # Each partition on its own, so that one without a majority holds up no other.
         await defined.wait()
         with suppress(TimeoutError):
             async with asyncio.timeout(_UNLISTED_S):
                 await self._presence.listed.wait()
-        take = take._replace(suspects=Suspects.NONE.value, wait_ms=BLOCK_MS)
-        while True:
-            body = take._replace(limit=await self._room())
-            found = await insist(partial(self._gateway.ask, body, take.slot, BLOCK_MS))
-            for task in found.tasks:
-                self._begin(take.slot, task, _PATIENCE_S)
+        await Taker(self._gateway, take, self._turns, partial(self._begin, take.slot)).run()
 
     async def _take_suspects(self, takes: Sequence[RunTake]) -> None:
         """Takes them one at a time, so that one which kills the worker ends no other."""
@@ -193,10 +194,11 @@ class Crew:
                             break
                         await asyncio.wait([self._begin(take.slot, found.tasks[0], None)])
 
-    def _begin(self, partition: int, task: Task, patience_s: float | None) -> asyncio.Task[None]:
+    def _begin(self, partition: int, task: Task, batch: Batch | None) -> asyncio.Task[None]:
+        """A task without a batch waits for its seat however long."""
         attempt = Attempt(self._host, self._functions[task.function], task)
         leases = self._leases[partition]
-        working = self._loop.create_task(self._serve(leases, attempt, patience_s))
+        working = self._loop.create_task(self._serve(leases, attempt, batch))
         self._working[working] = attempt
         leases.hold(task, attempt, working)
         working.add_done_callback(partial(self._forget, leases, attempt))
@@ -207,17 +209,20 @@ class Crew:
         leases.forget(attempt.task)
         attempt.seat.leave()
 
-    async def _serve(self, leases: LeaseKeeper, attempt: Attempt, patience_s: float | None) -> None:
+    async def _serve(self, leases: LeaseKeeper, attempt: Attempt, batch: Batch | None) -> None:
+        if batch and batch.outranked and attempt.task.run in await asyncio.shield(batch.outranked):
+            await _give_back(leases, attempt)
+            return
         if not attempt.seat.is_taken:
             with suppress(TimeoutError):
-                async with asyncio.timeout(patience_s):
+                async with asyncio.timeout(None if batch is None else _PATIENCE_S):
                     await attempt.seat.take()
+            if batch and not attempt.seat.is_taken:
+                batch.on_no_seat(attempt.task)
         if attempt.seat.is_taken and not self._host.stopping:
             await attempt.run()
-            return
-        attempt.is_reporting = True
-        with suppress(FloError):  # Then its lease ends.
-            await insist(partial(leases.release, [lease_of(attempt.task)]))
+        else:
+            await _give_back(leases, attempt)
 
     async def _leave(self) -> None:
         """Healthy tasks are left only if the worker was cancelled; others get their runs at once.
