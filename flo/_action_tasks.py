@@ -8,8 +8,8 @@ from flo._validation.action_fields import locate, name_of, names_of, namespace_o
 from flo._validation.checks import block_ms_of, ms_within, options_of, within
 from flo._validation.names import encode_text
 from flo._validation.payloads import payload_of
+from flo._worker.assignments import task_of
 from flo.action_types import (
-    TaskAssignment,
     WorkerAwaitOptions,
     WorkerAwaitResult,
     WorkerCompleteOptions,
@@ -32,7 +32,6 @@ from flo.wire.messages.action import (
     ActionFail,
     ActionReport,
     ActionTouch,
-    Assignment,
     Awaited,
 )
 from flo.wire.messages.worker import (
@@ -156,7 +155,7 @@ class WorkerOperations:
             request, partition=partition, wait_ms=wait_ms, timeout_ms=timeout_ms
         )
         task = cast(Awaited, answer).assignment
-        return WorkerAwaitResult(None if task is None else _task_of(task))
+        return WorkerAwaitResult(None if task is None else task_of(task))
 
     async def touch(
         self,
@@ -266,18 +265,6 @@ class WorkerOperations:
         caller = self._caller()
         _, partition = locate(request.run, caller.partition_count)
         await caller.call(request, partition=partition, is_write=True, timeout_ms=timeout_ms)
-
-
-def _task_of(task: Assignment) -> TaskAssignment:
-    return TaskAssignment(
-        task.run.decode(),
-        task.action.decode(),
-        task.input,
-        task.created_ms,
-        task.attempt,
-        task.caller.decode(),
-        task.caller_function.decode(errors="replace"),
-    )
 
 
 def _info_of(entry: WorkerEntry) -> WorkerInfo:

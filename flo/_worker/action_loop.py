@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from flo._rpc.retry_loop import PAUSES, insist
 from flo._validation.checks import ms_of, number_of
 from flo._validation.payloads import payload_of
+from flo._worker.action_rotation import ActionRotation
 from flo._worker.handler import NotAsyncError, run_handler, too_long
 from flo.action_context import ActionContext, ActionHandler, ActionResult, ActionWorkerOptions
 from flo.action_types import (
@@ -57,6 +58,9 @@ class ActionCrew:
         self._actions = dict(actions)
         self._running: set[asyncio.Task[None]] = set()
         self._room = asyncio.Semaphore(config.concurrency)
+        self._rotation = ActionRotation(
+            client._open_caller, client.namespace, config.worker_id, list(actions)
+        )
         self._poller: asyncio.Task[None] | None = None
         self._failure: FloError | None = None
         self._is_stopping = False
@@ -97,6 +101,8 @@ class ActionCrew:
             self._failure, self._is_stopping = error, True
 
     async def _take(self) -> TaskAssignment | None:
+        if (extra := await self._rotation.take_extra()) is not None:
+            return extra
         worker_id, options = self._config.worker_id, WorkerAwaitOptions(None, self._config.block_ms)
         try:
             found = await self._client.worker.await_task(worker_id, list(self._actions), options)
@@ -107,6 +113,8 @@ class ActionCrew:
             await self._beat()
             await asyncio.sleep(PAUSES.pause_s(3))
             return None
+        if found.task is not None:
+            self._rotation.note_usual(found.task.task_type, found.task.task_id)
         return found.task
 
     async def _register(self) -> None:

@@ -8,8 +8,8 @@ from random import Random
 import pytest
 
 from cluster.testing import ClockedNode
-from flo import App
-from flo._worker import rotation
+from flo import ActionInvokeOptions, App
+from flo._worker import priorities, rotation
 from flo.functions._runtime import loop
 from tests.support.cases import for_each
 from tests.support.waiting import until
@@ -66,8 +66,32 @@ async def order_of(runs, concurrency, *, job_s=0.0):
     return [runs[number] for number in begun]
 
 
-@pytest.mark.parametrize("seed", range(3))
-async def test_a_worker_serves_the_others_during_a_backlog(seed, monkeypatch):
+async def order_of_actions(runs, concurrency, *, job_s=0.0):
+    begun = []
+
+    async def handle(ctx):
+        begun.append(int(ctx.input))
+        await asyncio.sleep(job_s)
+
+    async with ClockedNode() as node:
+        client = node.client()
+        worker = client.new_action_worker(concurrency=concurrency)
+        for name in dict(runs):
+            await client.action.register(name)
+            worker.register_action(name, handle)
+        for number, (name, priority) in enumerate(runs):
+            await client.action.invoke(name, b"%d" % number, ActionInvokeOptions(priority=priority))
+        async with asyncio.TaskGroup() as tasks, worker:
+            tasks.create_task(worker.start())
+            await until(lambda: len(begun) == len(runs))
+    return [runs[number] for number in begun]
+
+
+WORKERS = [(order_of, 0), (order_of, 1), (order_of, 2), (order_of_actions, 3)]
+
+
+@pytest.mark.parametrize(("order_of", "seed"), WORKERS)
+async def test_a_worker_serves_the_others_during_a_backlog(order_of, seed, monkeypatch):
     # Jobs outlast the worker's patience, so partitions compete for each seat.
     monkeypatch.setattr(loop, "_PATIENCE_S", 0.002)
     monkeypatch.setattr(rotation, "IDLE_S", 0)
@@ -82,11 +106,11 @@ async def test_a_worker_serves_the_others_during_a_backlog(seed, monkeypatch):
     assert set(backlogs) <= set(order[: len(order) * 3 // 4])
 
 
-@pytest.mark.parametrize("seed", range(3))
-async def test_a_partition_hands_out_by_priority(seed, monkeypatch):
+@pytest.mark.parametrize(("order_of", "seed"), WORKERS[1:])
+async def test_a_partition_hands_out_by_priority(order_of, seed, monkeypatch):
     monkeypatch.setattr(rotation, "IDLE_S", 0)
     monkeypatch.setattr(rotation, "OUTRANKED_S", 0)
-    monkeypatch.setattr("flo.functions._store.priorities._READ_S", 60)
+    monkeypatch.setattr(priorities, "_READ_S", 60)
     random = Random(seed)
     runs = [(f"{{a}}{random.choice('xxxyz')}", random.choice([5, 10, 200])) for _ in range(40)]
     order = await order_of(runs, 1)

@@ -8,11 +8,11 @@ from time import monotonic
 from typing import NamedTuple
 
 from flo._rpc.retry_loop import insist
+from flo._worker.priorities import outranked
 from flo._worker.rotation import Rotation
 from flo.exceptions import FloError
 from flo.functions._store.gateway import BLOCK_MS, Gateway
-from flo.functions._store.priorities import outranked
-from flo.wire.messages.run import RunTake, Task
+from flo.wire.messages.run import RunDetails, RunGet, RunTake, Task
 from flo.wire.run_terms import Suspects
 
 _TURN_S = 1.0
@@ -117,7 +117,7 @@ class Taker:
         taken_s = monotonic()
         if tasks:
             runs = [task.run for task in tasks]
-            finding = asyncio.create_task(outranked(self._gateway, runs, self._backlog_run))
+            finding = asyncio.create_task(outranked(self._read, runs, self._backlog_run))
             batch = Batch(partial(self._note_no_seat, was_extra=True), finding)
             working = {task.run: self._begin(task, batch) for task in tasks}
             if lower := await asyncio.shield(finding):
@@ -136,6 +136,9 @@ class Taker:
             with suppress(FloError):  # The next take that waits tells of it.
                 tasks = (await gateway.write(body, take.slot)).tasks
         return tasks
+
+    def _read(self, run: bytes) -> Awaitable[RunDetails]:
+        return self._gateway.ask(RunGet(self._take.namespace, run), self._take.slot)
 
     def _note_no_seat(self, task: Task, *, was_extra: bool) -> None:
         self._rotation.note_given_back(task.function, was_extra=was_extra)

@@ -1,30 +1,30 @@
 """Compares the priorities of runs, which their tasks do not carry."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeAlias
 
 from flo.exceptions import FloError
-from flo.functions._store.gateway import Gateway
-from flo.wire.messages.run import RunDetails, RunGet
-from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.messages.run import RunDetails
 
+_Read: TypeAlias = Callable[[bytes], Awaitable[RunDetails]]
 _READ_S = 2.0
 
 
-async def outranked(gateway: Gateway, runs: Sequence[bytes], rival: bytes) -> set[bytes]:
+async def outranked(read: _Read, runs: Sequence[bytes], rival: bytes) -> set[bytes]:
     """Those of `runs` whose priority is known to be lower than that of `rival`. `runs` are in the
     order of a take, so the last has the lowest."""
-    least, last = await asyncio.gather(_priority(gateway, rival), _priority(gateway, runs[-1]))
+    least, last = await asyncio.gather(_priority(read, rival), _priority(read, runs[-1]))
     if least is None or last is None or last >= least:
         return set()
-    found = [*await asyncio.gather(*(_priority(gateway, run) for run in runs[:-1])), last]
+    found = [*await asyncio.gather(*(_priority(read, run) for run in runs[:-1])), last]
     return {run for run, own in zip(runs, found, strict=True) if own is not None and own < least}
 
 
-async def _priority(gateway: Gateway, run: bytes) -> int | None:
+async def _priority(read: _Read, run: bytes) -> int | None:
     try:
         async with asyncio.timeout(_READ_S):
-            found: RunDetails = await gateway.ask(RunGet(gateway.namespace, run), slot_of_id(run))
+            found = await read(run)
     except (FloError, TimeoutError):
         return None
     return None if found.summary is None else found.summary.priority
