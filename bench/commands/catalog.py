@@ -13,14 +13,14 @@ from bench.commands.peers import peers
 from bench.commands.projections import projections
 from bench.commands.redis import redis
 from bench.commands.run import run
-from bench.commands.runs import runs, sleepers
+from bench.commands.runs import find, runs, sleepers
 from bench.commands.scaling import scaling
 from bench.commands.workflows import workflow_costs, workflows
 
 COMMANDS = {
     str(command.name): command
     for command in (
-        *(run, compare, plot, peers, redis, http, access, runs, sleepers, workflows),
+        *(run, compare, plot, peers, redis, http, access, runs, sleepers, find, workflows),
         *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
         *(liveness, backup, idle, client_cost, queue_length, scaling),
     )

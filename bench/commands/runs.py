@@ -1,4 +1,4 @@
-"""`flo bench runs` and `sleepers`."""
+"""`flo bench runs`, `sleepers` and `find`."""
 
 from pathlib import Path
 from typing import Unpack
@@ -10,6 +10,7 @@ from bench.commands.measurement import measurement
 from bench.commands.options import Seconds, cluster_of, cluster_options, keep, seconds_option
 from bench.load.window import Window
 from bench.runs.contest import WORKLOADS
+from bench.runs.finding import FAILING_EVERY, run_finding
 from bench.runs.sleepers import run_sleepers
 from bench.runs.systems import SYSTEMS
 
@@ -64,4 +65,32 @@ def sleepers(
     """
     with cluster_of(nodes, partitions, directory, setting) as cluster:
         row = run_sleepers(cluster, count, idle, due_in)
+    keep(json, [row])
+
+
+@measurement("find", "--count 10000")
+@click.option(
+    "--count",
+    type=click.IntRange(FAILING_EVERY, 10_000_000),
+    default=100_000,
+    metavar="N",
+    help="Finished runs, of which every tenth has failed.",
+)
+@cluster_options
+def find(
+    *,
+    count: int,
+    nodes: int,
+    partitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure the search for runs, and a bulk retry.
+
+    It shows the time to find one run by its key, and the time and memory of one flo run retry for
+    all failed runs.
+    """
+    with cluster_of(nodes, partitions, directory, setting) as cluster:
+        row = run_finding(cluster, count)
     keep(json, [row])

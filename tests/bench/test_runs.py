@@ -1,4 +1,4 @@
-"""`python -m bench runs` and `sleepers`, briefly and with Flo alone."""
+"""`python -m bench runs`, `sleepers` and `find`, briefly and with Flo alone."""
 
 from pathlib import Path
 
@@ -25,6 +25,13 @@ def test_sleepers_wake_and_complete(tmp_path: Path) -> None:
     (row,) = rows_of(tmp_path, "sleepers --count 50 --idle 0.1")
     assert row["runs"] == 50
     assert 0 <= row["woken_s"] <= row["completed_s"]
+
+
+def test_runs_are_found_and_retried(tmp_path: Path) -> None:
+    (row,) = rows_of(tmp_path, "find --count 30 --nodes 1")
+    assert (row["runs"], row["retried"]) == (30, 3)
+    assert 0 < row["key_p50_ms"] <= row["key_max_ms"]
+    assert row["retry_mib"] > 0
 
 
 def test_a_unit_on_the_edge_of_a_window_counts_in_part() -> None:

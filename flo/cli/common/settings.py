@@ -93,10 +93,17 @@ def idempotency_option(*names: str, text: str) -> Callable[[_C], _C]:
             )
         return value
 
+    return own_key_option(
+        click.option(KEY_FLAG, *names, "key", metavar="K", callback=check, help=text)
+    )
+
+
+def own_key_option(own: Callable[[_C], _C]) -> Callable[[_C], _C]:
+    """Puts an option in the place of the global `--key`."""
+
     def replace(command: _C) -> _C:
         options: list[click.Parameter] = vars(command)["__click_params__"]
         options[:] = [each for each in options if KEY_FLAG not in each.opts]
-        own = click.option(KEY_FLAG, *names, "key", metavar="K", callback=check, help=text)
         return own(command)
 
     return replace

@@ -18,6 +18,7 @@ from flo.cli.common.groups import Group
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import duration_option, limit_option, number_option, prefix_argument
 from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.runs.run_filters import Filters, state_option
 from flo.cli.runs.run_inputs import StartOptions, input_of, start_options
 from flo.cli.runs.run_reports import (
     follow_option,
@@ -26,7 +27,6 @@ from flo.cli.runs.run_reports import (
     run_argument,
     runs_limit_option,
     show_run,
-    state_option,
 )
 from flo.client import FloClient
 from flo.wire.limits import U32_MAX
@@ -160,7 +160,8 @@ def runs(settings: Settings, name: str, states: tuple[str, ...], limit: int) -> 
     \b
     Example: flo action runs resize --state failed
     """
-    with_client(settings, lambda client: list_runs(client, settings, name, states, limit))
+    filters = Filters(function=name, states=states)
+    with_client(settings, lambda client: list_runs(client, settings, filters, limit))
 
 
 @action_group.command("list")

@@ -14,8 +14,10 @@ from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.parameters import file_option, number_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
-from flo.cli.runs.run_history import print_history, read_moment
-from flo.cli.runs.run_inputs import StartOptions, input_of, raw_option, start_options
+from flo.cli.runs.run_bulk import change_all, check_selection, dry_run_option
+from flo.cli.runs.run_filters import Filters, filter_options, function_option
+from flo.cli.runs.run_history import print_history
+from flo.cli.runs.run_inputs import StartOptions, input_of, raw_option, read_moment, start_options
 from flo.cli.runs.run_reports import (
     find_run,
     follow_option,
@@ -24,7 +26,6 @@ from flo.cli.runs.run_reports import (
     run_argument,
     runs_limit_option,
     show_run,
-    state_option,
 )
 from flo.client import FloClient
 from flo.functions.run import Run
@@ -82,11 +83,12 @@ def start(
 
 @run_group.command("ls")
 @click.argument("function", required=False)
-@state_option
+@function_option("name")
+@filter_options
 @runs_limit_option
 @global_options
 @pass_settings
-def ls(settings: Settings, function: str | None, states: tuple[str, ...], limit: int) -> None:
+def ls(settings: Settings, name: str | None, limit: int, **filters: Unpack[Filters]) -> None:
     """List the runs of FUNCTION, or all, newest first.
 
     \b
@@ -97,7 +99,11 @@ def ls(settings: Settings, function: str | None, states: tuple[str, ...], limit:
     \b
     Example: flo run ls checkout --state failed
     """
-    with_client(settings, lambda client: list_runs(client, settings, function, states, limit))
+    if name is not None:
+        if filters["function"] is not None:
+            raise click.UsageError("give either FUNCTION or --function")
+        filters["function"] = name
+    with_client(settings, lambda client: list_runs(client, settings, filters, limit))
 
 
 @run_group.command("show")
@@ -106,7 +112,7 @@ def ls(settings: Settings, function: str | None, states: tuple[str, ...], limit:
 @global_options
 @pass_settings
 def show(settings: Settings, run_id: str, *, follow: bool) -> None:
-    """Show a run: what it waits for, its steps, errors and times.
+    """Show a run: what it waits for, its steps, errors, traceback and times.
 
     With --follow the exit code is 1 unless the run completes.
 
@@ -250,44 +256,90 @@ def send(
 
 
 @run_group.command("cancel")
-@run_argument
+@click.argument("run_id", metavar="[RUN]", required=False)
 @click.option("--reason", default="", help="Reason, stored as the run's error.")
+@function_option()
+@filter_options
+@dry_run_option
 @global_options
 @pass_settings
-def cancel(settings: Settings, run_id: str, reason: str) -> None:
-    """Cancel a run; exit code 1 when it has already ended.
+def cancel(
+    settings: Settings,
+    run_id: str | None,
+    reason: str,
+    *,
+    dry_run: bool,
+    **filters: Unpack[Filters],
+) -> None:
+    """Cancel RUN, or all unfinished runs that match a filter.
 
-    Child runs that no other run waits for are cancelled too. A run with compensate_on_cancel ends
-    after its compensations; a second cancel ends it at once.
+    The exit code is 1 when RUN has already ended. Child runs that no other run waits for are
+    cancelled too. A run with compensate_on_cancel ends after its compensations; a second cancel of
+    RUN ends it at once. A filter skips such a run, so the command is safe to interrupt and repeat.
 
     \b
-    JSON: {"id", "changed"}
+    JSON: {"id", "changed"}; with a filter {"matched", "changed", "skipped", "dry_run"}
 
     \b
     Example: flo run cancel r0a3g1k7c5m2e8d4q6b9f0h1j2s
     """
-    _order(settings, run_id, lambda run: run.cancel(reason), "cancelled", "has ended already")
+    check_selection(run_id, filters, dry_run=dry_run)
+    if run_id is None:
+        change_all(
+            settings,
+            "cancel",
+            lambda client, tell: client.runs.cancel(
+                **filters, reason=reason, dry_run=dry_run, on_progress=tell
+            ),
+            dry_run=dry_run,
+        )
+    else:
+        _order(settings, run_id, lambda run: run.cancel(reason), "cancelled", "has ended already")
 
 
 @run_group.command("retry")
-@run_argument
+@click.argument("run_id", metavar="[RUN]", required=False)
 @number_option("--from-step", "N", "Also repeat the steps from N on.", least=0, most=STEPS_MAX)
+@function_option()
+@filter_options
+@dry_run_option
 @global_options
 @pass_settings
-def retry(settings: Settings, run_id: str, from_step: int | None) -> None:
-    """Retry a finished run; successful steps are not repeated.
+def retry(
+    settings: Settings,
+    run_id: str | None,
+    from_step: int | None,
+    *,
+    dry_run: bool,
+    **filters: Unpack[Filters],
+) -> None:
+    """Retry RUN, or all failed runs that match a filter.
 
-    A failed step is not repeated either if a successful one followed it; --from-step repeats it.
+    Successful steps are not repeated. A failed step is not repeated either if a successful one
+    followed it; --from-step repeats it. A completed run needs --from-step. flo run show has the
+    numbers of the steps.
 
-    A completed run needs --from-step. flo run show has the numbers of the steps.
+    A filter without --state selects failed and timed_out runs. Each is retried once, even if it
+    fails again. The command is safe to interrupt and repeat.
 
     \b
-    JSON: {"id", "changed"}
+    JSON: {"id", "changed"}; with a filter {"matched", "changed", "skipped", "dry_run"}
 
     \b
-    Example: flo run retry r0a3g1k7c5m2e8d4q6b9f0h1j2s
+    Example: flo run retry --function checkout --since '2h ago' --dry-run
     """
-    _order(settings, run_id, lambda run: run.retry(from_step), "retried", "has not ended")
+    check_selection(run_id, filters, dry_run=dry_run)
+    if run_id is not None:
+        _order(settings, run_id, lambda run: run.retry(from_step), "retried", "has not ended")
+    elif from_step is not None:
+        raise click.UsageError("--from-step names a step of one run: give RUN instead of a filter")
+    else:
+        change_all(
+            settings,
+            "retry",
+            lambda client, tell: client.runs.retry(**filters, dry_run=dry_run, on_progress=tell),
+            dry_run=dry_run,
+        )
 
 
 @run_group.command("pause")

@@ -3,9 +3,6 @@
 from dataclasses import asdict
 from datetime import datetime
 
-import click
-
-from flo.cli.backup.shared import parse_time
 from flo.cli.common import output
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.settings import Settings
@@ -14,8 +11,6 @@ from flo.cli.runs.run_reports import find_run
 from flo.client import FloClient
 from flo.functions.run_types import RunEntry
 
-_MS_DIGITS = range(12, 15)
-"""Fewer digits may be a date."""
 _FORMER_CHARACTERS = 80
 _COLOURS = {
     "run.completed": "green",
@@ -23,20 +18,6 @@ _COLOURS = {
     **dict.fromkeys(("step.failed", "step.timed_out", "saga.compensation.failed"), "red"),
     **dict.fromkeys(("run.paused", "step.patched", "step.injected"), "yellow"),
 }
-
-
-def read_moment(_ctx: click.Context, _param: click.Parameter, value: str | None) -> int | None:
-    if value is None:
-        return None
-    if value.isascii() and value.isdigit() and len(value) in _MS_DIGITS:
-        return int(value)
-    try:
-        return parse_time(value, datetime.now().astimezone())
-    except ValueError:
-        raise click.BadParameter(
-            f"{value!r} is no time here: give one as '2026-03-01 14:05:09.250', '14:05' or"
-            " '2h ago', or as unix milliseconds"
-        ) from None
 
 
 async def print_history(

@@ -2,11 +2,13 @@
 
 import json
 from collections.abc import Callable
+from datetime import datetime
 from pathlib import Path
 from typing import NoReturn, TypedDict, TypeVar
 
 import click
 
+from flo.cli.backup.shared import parse_time
 from flo.cli.common.data import value_of
 from flo.cli.common.parameters import duration_option, file_option
 from flo.cli.common.settings import idempotency_option
@@ -15,6 +17,8 @@ from flo.wire.run_terms import DEFAULT_PRIORITY
 
 _C = TypeVar("_C", bound=Callable[..., object])
 _OR_RAW = "or give --raw to send the bytes unchanged"
+_MS_DIGITS = range(12, 15)
+"""Fewer digits may be a date."""
 
 
 class StartOptions(TypedDict):
@@ -103,6 +107,20 @@ def input_of(
         ) from None
     # Not encoded again, which would round numbers.
     return text.strip().replace("\r\n", "\n").encode()
+
+
+def read_moment(_ctx: click.Context, _param: click.Parameter, value: str | None) -> int | None:
+    if value is None:
+        return None
+    if value.isascii() and value.isdigit() and len(value) in _MS_DIGITS:
+        return int(value)
+    try:
+        return parse_time(value, datetime.now().astimezone())
+    except ValueError:
+        raise click.BadParameter(
+            f"{value!r} is no time here: give one as '2026-03-01 14:05:09.250', '14:05' or"
+            " '2h ago', or as unix milliseconds"
+        ) from None
 
 
 def _parse(text: str) -> object:

@@ -56,6 +56,7 @@ def print_run(run: RunDetails, why: Sequence[str]) -> None:
     status = run.status
     print_fact("run", status.id)
     print_fact("function", status.function + f", version {status.version}" * bool(status.version))
+    print_fact("key", status.key)
     _print_state(run, why)
     print_fact("progress", run.progress and str(run.progress))
     print_fact("input", brief(run.input, _VALUE_CHARACTERS))
@@ -78,6 +79,7 @@ def print_run(run: RunDetails, why: Sequence[str]) -> None:
             for note in run.notes
         )
         output.print_rows(("WHEN", "EVENT", "DETAIL"), rows, COLOURS)
+    _print_traceback(status.traceback)
 
 
 def print_changes(before: RunDetails, run: RunDetails, why: Sequence[str]) -> None:
@@ -90,6 +92,16 @@ def print_changes(before: RunDetails, run: RunDetails, why: Sequence[str]) -> No
         if note not in known:
             print_fact("event", f"{note.kind}  {brief(note.detail, _VALUE_CHARACTERS)}".rstrip())
     _print_state(run, why)
+    if run.status.traceback != before.status.traceback:
+        _print_traceback(run.status.traceback)
+
+
+def _print_traceback(traceback: str | None) -> None:
+    """Indented, so that no line of a user's text looks like one of the command."""
+    if traceback:
+        echo()
+        for line in traceback.rstrip("\n").split("\n"):
+            echo_unescaped(f"  {escaped(line)}".rstrip())
 
 
 def _print_state(run: RunDetails, why: Sequence[str]) -> None:

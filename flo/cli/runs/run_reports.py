@@ -12,53 +12,55 @@ from flo.cli.common.parameters import number_option
 from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo, echo_unescaped
 from flo.cli.runs import run_print
+from flo.cli.runs.run_filters import Filters
 from flo.client import FloClient
 from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError
 from flo.functions._history.conversions import listed_fields
 from flo.functions._history.reasons import read_reasons
 from flo.functions.run import Run
-from flo.functions.run_types import STATES, RunDetails, RunInfo
+from flo.functions.run_types import RunDetails, RunInfo
 from flo.functions.runs import LIST_MAX
 
 _QUIET_S = 2
 """After this time `--wait` tells a terminal what it waits for."""
 _REASON_CHARACTERS = 120
+_HEADER = ("RUN", "FUNCTION", "STATE", "CREATED", "TOOK", "STEPS", "BLOCKED", "KEY", "ERROR")
+_ALWAYS_SHOWN = _HEADER.index("BLOCKED")
 
 run_argument = click.argument("run_id", metavar="RUN")
 follow_option = click.option("--follow", "-f", is_flag=True, help="Print changes until it ends.")
-state_option = click.option(
-    "--state",
-    "states",
-    multiple=True,
-    type=click.Choice(STATES),
-    help="Only runs in this state. May be repeated.",
-)
 runs_limit_option = number_option(
     "--limit", "N", "Maximum number to print. [100]", most=LIST_MAX - 1, default=100
 )
 
 
-async def list_runs(
-    client: FloClient, settings: Settings, function: str | None, states: Sequence[str], limit: int
-) -> int:
-    found = await client.runs.list(function, states=states, limit=limit + 1)
+async def list_runs(client: FloClient, settings: Settings, filters: Filters, limit: int) -> int:
+    found = await client.runs.list(**filters, limit=limit + 1)
     runs, more = found[:limit], len(found) > limit
     if settings.output_format == "json":
         output.print_json({"runs": list(map(listed_fields, runs)), "more": more})
     else:
-        header = ("RUN", "FUNCTION", "STATE", "CREATED", "TOOK", "STEPS", "BLOCKED")
-        width = len(header) - (not any(each.blocked for each in runs))
-        rows = (_row(each)[:width] for each in runs)
-        output.print_rows(header[:width], rows, run_print.COLOURS)
+        rows = list(map(_row, runs))
+        columns = _columns(rows)
+        cells = (["-" if row[at] is None else row[at] for at in columns] for row in rows)
+        output.print_rows([_HEADER[at] for at in columns], cells, run_print.COLOURS)
         output.print_more(limit, "runs", more=more)
     return EXIT_OK
 
 
+def _columns(rows: Sequence[Sequence[object]]) -> Sequence[int]:
+    """Leaves out the empty ones of the last columns. In a pipe, each column keeps its place."""
+    last = range(_ALWAYS_SHOWN, len(_HEADER))
+    shown = [*range(_ALWAYS_SHOWN), *(at for at in last if any(row[at] for row in rows))]
+    return shown if output.is_terminal("stdout") else range(shown[-1] + 1)
+
+
 def _row(run: RunInfo) -> tuple[object, ...]:
     took = span(run.ended_ms - run.created_ms) if run.ended_ms else "-"
-    state = run_print.state_of(run)
-    reason = run_print.brief(run.blocked or "-", _REASON_CHARACTERS)
-    return run.id, run.function, state, relative(run.created_ms), took, run.step_count, reason
+    always = run.id, run.function, run_print.state_of(run), relative(run.created_ms), took
+    blocked = run.blocked and run_print.brief(run.blocked, _REASON_CHARACTERS)
+    error = run.error and run_print.brief(run.error, _REASON_CHARACTERS)
+    return *always, run.step_count, blocked, run.key, error
 
 
 async def find_run(client: FloClient, run_id: str) -> Run[object]:

@@ -82,12 +82,12 @@ class Bulk(ABC):
             raise ValidationError(f"on_progress of {on_progress!r:.80}: give a function")
         position: Position | None = Position()
         while position is not None:
-            position = await self.page(position)
+            position = await self.page(position, PAGE_RUNS)
             if on_progress is not None:
                 on_progress(self.result)
         return self.result
 
-    async def page(self, position: Position, limit: int = PAGE_RUNS) -> Position | None:
+    async def page(self, position: Position, limit: int) -> Position | None:
         """Handles up to `limit` runs. Returns None after the last page."""
         runs, following = await self._persist(partial(self._read, position, limit))
         try:

@@ -1,0 +1,75 @@
+"""Retries or cancels the runs that match a filter, and prints the progress."""
+
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import asdict
+from typing import TypeAlias
+
+import click
+
+from flo.cli.common import output
+from flo.cli.common.connecting import with_client
+from flo.cli.common.output import EXIT_OK
+from flo.cli.common.settings import Settings
+from flo.cli.common.terminal import echo
+from flo.cli.runs.run_filters import Filters, is_set
+from flo.client import FloClient
+from flo.functions.run_types import BulkResult
+
+PROGRESS_S = 1.0
+_DONE = {"retry": "retried", "cancel": "cancelled"}
+
+Change: TypeAlias = Callable[[FloClient, Callable[[BulkResult], None]], Awaitable[BulkResult]]
+
+dry_run_option = click.option(
+    "--dry-run", is_flag=True, help="Count the runs that match the filter, and change none."
+)
+
+
+def check_selection(run_id: str | None, filters: Filters, *, dry_run: bool) -> None:
+    """Raises UsageError unless there is either a run or a filter."""
+    if run_id is None and not is_set(filters):
+        raise click.UsageError(
+            "give RUN, or select runs with --function, --state, --key, --label, --since or --until"
+        )
+    if run_id is not None and (is_set(filters) or dry_run):
+        raise click.UsageError(
+            "RUN is one run, and takes no filter or --dry-run: leave it out, and name a function"
+            " with --function"
+        )
+
+
+def change_all(settings: Settings, verb: str, change: Change, *, dry_run: bool) -> None:
+    is_text = settings.output_format == "text"
+    latest: BulkResult | None = None
+    told_s = time.monotonic()
+
+    def sentence(result: BulkResult) -> str:
+        count = result.matched - result.skipped
+        done = f"would {verb}" if dry_run else _DONE[verb]
+        skipped = f", skipped {result.skipped:,}" if result.skipped else ""
+        return f"{done} {count:,} run{'s' * (count != 1)}{skipped}"
+
+    def on_progress(result: BulkResult) -> None:
+        nonlocal latest, told_s
+        is_first, latest = latest is None, result
+        if is_text and not is_first and time.monotonic() - told_s >= PROGRESS_S:
+            told_s = time.monotonic()
+            echo(f"flo: {sentence(result)} so far", err=True)
+
+    async def work(client: FloClient) -> int:
+        try:
+            result = await change(client, on_progress)
+        except BaseException:
+            if is_text and latest is not None and latest.changed:
+                echo(
+                    f"flo: stopped early, having {_DONE[verb]} at least {latest.changed:,}: repeat"
+                    " the command for the others",
+                    err=True,
+                )
+            raise
+        document = {**asdict(result), "dry_run": dry_run}
+        output.print_result(document, sentence(result), settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)

@@ -1,0 +1,125 @@
+"""`flo run ls`, `retry` and `cancel` with a filter."""
+
+import asyncio
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from bench.harness.cluster_view import leaders_of
+from flo import App, RunFailedError
+from flo.cli.common import output
+from flo.cli.runs import run_bulk
+from flo.functions._search import bulk
+from flo.sync import FloClient
+from flo.wire.routing import partition_of_slot, slot_of
+
+HOSTILE = "a\x1b[2J\nb"
+SHOWN = r"a\x1b[2J\nb"
+
+
+@pytest.fixture
+def client(live, live_cluster):
+    with FloClient(live_cluster.endpoints, namespace=live.namespace) as client:
+        client.action.register("a")
+        yield client
+
+
+def test_a_failure_is_found_and_its_text_stays_text(live, client, monkeypatch):
+    app = App()
+
+    @app.function(attempts=1)
+    async def broken() -> None:
+        raise ValueError(HOSTILE)
+
+    run, worker = client.start(broken, key=HOSTILE), client.new_worker(app)
+    client.start("a", key="other")
+    with ThreadPoolExecutor() as threads:
+        threads.submit(worker.start)
+        try:
+            with pytest.raises(RunFailedError):
+                run.result(60)
+        finally:
+            worker.stop()
+    row = live.text("run", "ls", "--key", HOSTILE).rstrip("\n").split("\t")
+    assert (row[0], row[6:]) == (run.id, ["-", SHOWN, f"ValueError: {SHOWN}"])
+    (listed,) = live.json("run", "ls", "--function", "broken", "--since", "1h ago")["runs"]
+    assert (listed["key"], listed["error"]) == (HOSTILE, f"ValueError: {HOSTILE}")
+    assert "in broken" in live.json("run", "show", run.id)["traceback"]
+    monkeypatch.setattr(output, "is_terminal", lambda name: name == "stdout")
+    table, shown = live.text("run", "ls"), live.text("run", "show", run.id)
+    assert table.splitlines()[0].split()[-3:] == ["STEPS", "KEY", "ERROR"]
+    assert "\n  Traceback (most recent call last):\n" in shown
+    assert "\x1b[2J" not in table + shown
+
+
+def test_runs_are_cancelled_and_retried_with_progress(live, client, monkeypatch):
+    for number in range(4):
+        client.start("a", key=str(number), labels={"gpu": number > 0})
+    assert live.text("run", "ls", "--until", "1h ago") == ""
+    assert live.text("run", "cancel", "--function", "a", "--dry-run") == "would cancel 4 runs\n"
+    monkeypatch.setattr(run_bulk, "PROGRESS_S", 0)
+    monkeypatch.setattr(bulk, "PAGE_RUNS", 1)
+    ran = live("run", "cancel", "--label", "gpu=true", "--reason", "no")
+    assert (ran.exit_code, ran.stdout) == (0, "cancelled 3 runs\n")
+    assert ran.stderr.startswith("flo: cancelled 2 runs so far\n")
+    done = live.json("run", "retry", "--state", "cancelled", "--key", "2")
+    assert done == {"matched": 1, "changed": 1, "skipped": 0, "dry_run": False}
+    assert {each.key for each in client.runs.list(states=["ready"])} == {"0", "2"}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "advice"),
+    [
+        (["cancel"], "give RUN, or select runs"),
+        (["cancel", "--label", "{}"], "give RUN, or select runs"),
+        (["cancel", "--key", "flo_" + "a" * 52], "give RUN, or select runs"),
+        (["cancel", "--function", ""], "0 bytes"),
+        (["cancel", "--key", "", "--function", "a"], "key is empty"),
+        (["cancel", "--key", "1", "--key", "2"], "give it once"),
+        (["cancel", "a", "--state", "ready"], "with --function"),
+        (["cancel", "a", "--dry-run"], "takes no filter or --dry-run"),
+        (["cancel", "--since", "soon"], "is no time here"),
+        (["retry", "--function", "a", "--from-step", "0"], "give RUN instead"),
+        (["retry", "--state", "completed"], "give states among"),
+        (["ls", "a", "--function", "b"], "either FUNCTION or --function"),
+    ],
+)
+def test_a_wrong_selection_changes_nothing(live, client, arguments, advice):
+    run = client.start("a")
+    ran = live("run", *arguments)
+    assert (ran.exit_code, ran.stdout) == (2, "")
+    assert advice in ran.stderr
+    assert run.status().state == "ready"
+
+
+def test_a_retry_goes_on_through_the_loss_of_a_node(live, live_cluster, client, monkeypatch):
+    with ThreadPoolExecutor(10) as threads:
+        runs = list(threads.map(client.start, ["a"] * 30))
+    assert client.runs.cancel("a").changed == 30
+    leader, order, killed = leader_of(live_cluster, live.namespace), bulk.Bulk._order, []
+
+    async def order_and_kill(self, *arguments):
+        await order(self, *arguments)
+        if not killed:
+            killed.append(live_cluster.kill(leader))
+
+    monkeypatch.setattr(bulk, "PAGE_RUNS", 10)
+    monkeypatch.setattr(bulk.Bulk, "_order", order_and_kill)
+    try:
+        ran = live("--format", "json", "run", "retry", "--state", "cancelled")
+        assert json.loads(ran.stdout) == {
+            "matched": 30,
+            "changed": 30,
+            "skipped": 0,
+            "dry_run": False,
+        }
+        for run in runs:
+            assert [each.kind for each in run.details().notes] == ["cancelled", "retried"]
+    finally:
+        live_cluster.start(leader)
+
+
+def leader_of(cluster, namespace):
+    slot = slot_of(namespace.encode(), b"a", cluster.partitions)
+    return asyncio.run(leaders_of(cluster))[partition_of_slot(slot, cluster.partitions)]
