@@ -55,6 +55,40 @@ _SCRAPES = (
 )
 
 
+_BY_FUNCTION = "by (job, namespace, function)"
+_FUNCTION = "function {{ $labels.function }} in namespace {{ $labels.namespace }}"
+_OF_FUNCTION = "{{ $labels.function }} -n {{ $labels.namespace }}"
+
+
+def _ends(*matchers: str) -> str:
+    selector = ", ".join(('function!=""', *matchers))
+    return f"sum {_BY_FUNCTION} (rate(flo_function_ends_total{{{selector}}}[15m]))"
+
+
+_FAILED = 'outcome=~"failed|timed_out"'
+_FUNCTIONS = (
+    Alert(
+        "FloFunctionFailureRatio",
+        f"{_ends(_FAILED)} / {_ends()} > 0.1",
+        "5m",
+        "advisory",
+        False,
+        f"over 10 % of the runs of {_FUNCTION} fail",
+        f"`flo run ls {_OF_FUNCTION} --state failed --state timed_out` lists them; fix the cause,"
+        " then retry them",
+    ),
+    Alert(
+        "FloFunctionBacklog",
+        f"max {_BY_FUNCTION} (flo_function_oldest_ready_seconds) > 600",
+        "5m",
+        "advisory",
+        False,
+        f"a run of {_FUNCTION} has waited over 10 minutes for a worker",
+        "start more workers, or raise their concurrency",
+    ),
+)
+
+
 def alert_of(row: Row) -> Alert:
     # A node that is cut off sees no leader and no backup, unlike the others: all must agree.
     combined = "min" if row.code in ("no_leader", "backup_late") else "max"
@@ -71,7 +105,7 @@ def alert_of(row: Row) -> Alert:
 
 def alerts() -> str:
     text = _HEAD
-    for each in (*map(alert_of, TABLE), *_SCRAPES):
+    for each in (*map(alert_of, TABLE), *_SCRAPES, *_FUNCTIONS):
         text += (
             f"      - alert: {each.name}\n"
             f"        expr: {each.query}\n"
@@ -145,8 +179,15 @@ def _groups(title: str, metric: str) -> Panel:
     return _by(by, title, "short", _top(metric, by))
 
 
+def _function_runs(title: str, states: str) -> Panel:
+    runs = _of("flo_function_runs", f'state=~"{states}"')
+    return _by(_NAMED, title, "short", f"topk(10, sum by ({_NAMED}) ({runs}))")
+
+
+_NAMED, _ENDS = "namespace, function", "flo_function_ends_total"
 _REQUESTS, _DURATION = "flo_requests_total", "flo_request_duration_seconds"
 _FINDINGS = f"max by (code) ({_of('flo_findings')})"
+_PROBLEMS = _of("flo_findings", 'severity!="advisory"')
 _LEADERS = f"max by (partition) ({_of('flo_raft_leader')})"
 _WAIT = " / ".join(_rate(f"flo_partition_wait_seconds_{x}", "partition") for x in ("sum", "count"))
 _LAG = (
@@ -161,7 +202,7 @@ _DONE = " + ".join(
 
 _SECTIONS: dict[str, list[Panel]] = {
     "Health": [
-        _number("Findings", f"sum({_FINDINGS})", ("below", 1)),
+        _number("Problems", f"sum(max by (code) ({_PROBLEMS}))", ("below", 1)),
         _number("Nodes ready", f"sum({_of('flo_ready')})"),
         _number("Partitions without a leader", f"sum(1 - {_LEADERS})", ("below", 1)),
         _number("Spare voters", f"min({_of('flo_raft_spare_voters')})", ("from", 1)),
@@ -177,13 +218,21 @@ _SECTIONS: dict[str, list[Panel]] = {
         _by("reason", "Refused", "reqps", _rate("flo_refused_total", "reason")),
         _by("door", "Connections", "short", f"sum by (door) ({_of('flo_connections')})"),
     ],
-    "Queues, streams and runs": [
+    "Queues and streams": [
         _queues("Ready messages", "ready"),
         _queues("Leased messages", "leased"),
         _queues("Dead letters", "dead"),
         _groups("Lag of groups", "flo_group_lag_records"),
         _groups("Pending records", "flo_group_pending_records"),
+        _groups("Dead letters of groups", "flo_group_dead_records"),
+    ],
+    "Functions": [
         _by("state", "Runs", "short", f"sum by (state) ({_of('flo_runs')})"),
+        _by("outcome", "Ends by outcome", "ops", _rate(_ENDS, "outcome")),
+        _by(_NAMED, "Failures", "ops", f"topk(10, {_rate(_ENDS, _NAMED, _FAILED)})"),
+        _function_runs("Ready runs", "ready"),
+        _by(_NAMED, "Oldest ready run", "s", _top("flo_function_oldest_ready_seconds", _NAMED)),
+        _function_runs("Failed and timed-out runs", "failed|timed_out"),
     ],
     "Partitions": [
         _by("partition", "Commands and reads", "ops", _DONE),

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from cluster.findings.functions import UNSERVED_S
 from cluster.monitor.labels import text_of
+from cluster.monitor.records import Name
 from cluster.primitives.kv import keyspace
 from cluster.primitives.runs.functions import decode_function, function_key
 from cluster.services.relay import Relay
@@ -31,8 +32,6 @@ _NAMES_MAX: Final = 5
 _WORKERS_PAGE: Final = 1000
 _FUNCTIONS: Final = function_key(b"", b"")[:2]
 
-Name: TypeAlias = tuple[bytes, bytes]
-"""A namespace and a function."""
 Portion: TypeAlias = dict[bytes, dict[bytes, bool]]
 """By namespace and function: whether it needs a worker, which that of an endpoint does not."""
 

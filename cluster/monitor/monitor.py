@@ -11,6 +11,7 @@ from cluster.monitor.access import AccessWatch, with_control
 from cluster.monitor.backups import with_last_cut
 from cluster.monitor.disk import DiskWatch
 from cluster.monitor.distance import DistanceWatch
+from cluster.monitor.function_metrics import FunctionEnds
 from cluster.monitor.functions import FunctionWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
@@ -63,6 +64,7 @@ class Monitor:
         self._distance = DistanceWatch(sources.parts.timing)
         self._functions = FunctionWatch(sources)
         self._work = WorkWatch(sources)
+        self._ends = FunctionEnds()
         self._access = AccessWatch(sources)
         self._level = LevelWatch(sources)
         self._copies = CopyWatch(sources)
@@ -103,6 +105,7 @@ class Monitor:
         vitals = self._distance.look(now, vitals)
         if not self._is_closed():
             vitals = self._functions.look(now, vitals)
+            self._count_ends(now)
         describe.vitals = self._disk.look(now, vitals)._replace(
             log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
             rests=now < self._rests_until,
@@ -114,6 +117,12 @@ class Monitor:
         )
         describe.traffic = traffic_of(self._parts.router.admission.counts, now - self._started_at)
         self._hear_others(now)
+
+    def _count_ends(self, now: float) -> None:
+        for partition in self._parts.partitions.values():
+            for key, count in partition.replica.ends.take().items():
+                self._ends.add((key[0], key[1]), key[2], count, now)
+                self._work.note_end((key[0], key[1]), key[2], now)
 
     def _hear_others(self, now: float) -> None:
         topology = self._sources.topology
@@ -237,6 +246,8 @@ class Monitor:
             readings.read_connections(sources, found)
             readings.read_partitions(sources, found)
             readings.read_node(sources, found)
+            self._count_ends(self._clock.monotonic())
+            readings.read_ends(self._ends, only, found)
             found.add("flo_snapshot_bytes", (), self._disk.snapshot_bytes())
             found.add_histogram("flo_event_loop_delay_seconds", (), self._delays)
         return await asyncio.to_thread(_written, found, survey, self._led(), content_type)

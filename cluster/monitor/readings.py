@@ -11,16 +11,19 @@ from cluster.monitor.disk import state_bytes
 from cluster.monitor.labels import text_of
 from cluster.monitor.table import METRICS, Series
 from cluster.primitives.runs.posts import read_count
+from cluster.primitives.runs.record import COMPLETED
 from cluster.storage.files import free_bytes
 from flo._version import full_version
 from flo.wire.run_terms import RunState
 
 if TYPE_CHECKING:
     from cluster.gate.counts import Histogram
+    from cluster.monitor.function_metrics import FunctionEnds, FunctionRuns
     from cluster.monitor.sources import Sources
     from cluster.monitor.survey import Survey
 
 _QUEUE_STATES = ("ready", "delayed", "leased", "dead")
+_RUN_STATES = [each.name.lower() for each in RunState]
 
 
 class Readings:
@@ -137,8 +140,30 @@ def read_survey(survey: "Survey", led: set[int], into: Readings) -> None:
             labels = [text_of(name) for name in names]
             into.add("flo_group_lag_records", tuple(labels), counts[0])
             into.add("flo_group_pending_records", tuple(labels), counts[1])
+            into.add("flo_group_dead_records", tuple(labels), counts[2])
     into.add("flo_metrics_omitted", ("queue",), survey.queues.omitted)
     into.add("flo_metrics_omitted", ("group",), survey.groups.omitted)
+    into.add("flo_metrics_omitted", ("function",), survey.functions.omitted)
+    if survey.functions.partitions <= led:
+        _read_functions(survey.functions, into)
     runs = [of_states for number, of_states in survey.runs.items() if number in led]
     for run_state in RunState:
         into.add("flo_runs", (run_state.name.lower(),), sum(each[run_state] for each in runs))
+
+
+def _read_functions(functions: "FunctionRuns", into: Readings) -> None:
+    for _, name, numbers in functions.shown:
+        namespace, function = text_of(name[0]), text_of(name[1])
+        for state, word in enumerate(_RUN_STATES):
+            into.add("flo_function_runs", (namespace, function, word), numbers[state])
+        into.add("flo_function_oldest_ready_seconds", (namespace, function), numbers[-1] / 1000)
+
+
+def read_ends(ends: "FunctionEnds", only: frozenset[bytes] | None, into: Readings) -> None:
+    """With `only`, it leaves out the functions of other namespaces."""
+    for name, counts in ends.totals.items():
+        if only is None or name[0] in only or not name[0]:
+            namespace, function = text_of(name[0]), text_of(name[1])
+            for at, count in enumerate(counts):
+                outcome = _RUN_STATES[COMPLETED + at]
+                into.add("flo_function_ends_total", (namespace, function, outcome), count)

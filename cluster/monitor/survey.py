@@ -1,4 +1,4 @@
-"""Finds the largest queues and groups in the partitions that a node leads, and counts their runs.
+"""Finds the largest queues, groups and functions in the partitions that a node leads.
 
 It reads the record of each, so it works in portions between which the node serves its clients. It
 reads the applied state without asking the followers: a metric may be a moment old.
@@ -10,13 +10,20 @@ from heapq import heappush, heappushpop
 from time import monotonic
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
+from cluster.monitor.function_metrics import FunctionRuns
+from cluster.monitor.records import (
+    FUNCTION_KIND,
+    dead_letters_of,
+    function_in,
+    names_in,
+    names_of_group,
+)
 from cluster.primitives.group.reads import group_info
 from cluster.primitives.group.rows import decode_group
 from cluster.primitives.kv import keyspace
-from cluster.primitives.objects import name_of_id, object_key
 from cluster.primitives.queue.rows import QUEUE_KIND, decode_queue
-from cluster.primitives.runs.functions import decode_function, function_key
-from cluster.primitives.stream.rows import GROUP_KIND, records_prefix
+from cluster.primitives.runs.functions import decode_function
+from cluster.primitives.stream.rows import GROUP_KIND
 from flo.wire.run_terms import RunState
 
 if TYPE_CHECKING:
@@ -28,7 +35,6 @@ if TYPE_CHECKING:
 SHOWN_MAX = 1_000
 WAIT_S = 2.0
 """How long a scrape waits for a survey; then it gets the last complete one."""
-_FUNCTION_KIND: Final = function_key(b"", b"")[1:2]
 _PORTION_S: Final = 0.001
 _REST: Final = 20
 """A result is used for so many times as long as the node has worked on it."""
@@ -56,56 +62,65 @@ class Largest:
 class Survey:
     """What one pass has found."""
 
-    def __init__(self) -> None:
+    def __init__(self, functions: FunctionRuns) -> None:
+        self.functions = functions
         self.queues = Largest()
         """Ready, delayed, leased and dead messages."""
         self.groups = Largest()
-        """Lag and pending records."""
+        """Lag, pending records and dead letters."""
         self.runs: dict[int, list[int]] = {}
         """By partition and `RunState`."""
         self.worked_s = 0.0
 
     def within(self, namespaces: frozenset[bytes]) -> "Survey":
-        """Without the queues and groups of other namespaces."""
-        part = Survey()
+        """Without the queues, groups and functions of other namespaces."""
+        part = Survey(FunctionRuns({}))
+        part.functions.shown = [each for each in self.functions.shown if each[1][0] in namespaces]
+        part.functions.partitions = self.functions.partitions
+        part.functions.omitted = self.functions.omitted
         part.runs = self.runs
         for kept, whole in ((part.queues, self.queues), (part.groups, self.groups)):
             kept.entries = [each for each in whole.entries if each[1][0] in namespaces]
             kept.omitted = whole.omitted
         return part
 
-    def read(self, number: int, kind: bytes, after: bytes, txn: "ReadTransaction") -> bytes:
+    def read(
+        self, partition: "Partition", kind: bytes, after: bytes, txn: "ReadTransaction"
+    ) -> bytes:
         """Reads a portion; returns the key to go on after, or nothing at the end."""
+        number, now_ms = partition.partition_id, partition.stamps.now_ms()
         until = monotonic() + _PORTION_S
         for full, record in keyspace.scan(txn, b"\x00" + kind, after):
             if kind == QUEUE_KIND:
                 queue = decode_queue(record.value)
                 counts = (queue.ready, queue.delayed, queue.leased, queue.dead)
-                self.queues.add(_names_in(full), counts, number)
+                self.queues.add(names_in(full), counts, number)
             elif kind == GROUP_KIND:
-                self._add_group(number, txn, full, decode_group(record.value).stream_id)
+                self._add_group(number, txn, full, record.value)
             else:
                 runs = self.runs.setdefault(number, [0] * len(RunState))
-                for state, count in enumerate(decode_function(record.value).counts):
+                function = decode_function(record.value)
+                for state, count in enumerate(function.counts):
                     runs[state] += count
+                self.functions.add(number, txn, function_in(full), function, now_ms)
             if monotonic() > until:
                 return full
         return b""
 
-    def _add_group(self, number: int, txn: "ReadTransaction", full: bytes, stream_id: int) -> None:
-        stream = name_of_id(txn, stream_id)
-        if stream is None:
-            return  # The stream is deleted, and its groups go soon.
-        namespace, name = _names_in(stream)
-        group = full[len(object_key(GROUP_KIND, records_prefix(stream_id), b"")) :]
-        told = group_info(txn, (namespace, name, group), now_ms=0)
-        self.groups.add((namespace, name, group), (cast(int, told[5]), cast(int, told[4])), number)
+    def _add_group(self, number: int, txn: "ReadTransaction", full: bytes, body: bytes) -> None:
+        group = decode_group(body)
+        names = names_of_group(txn, full, group)
+        if names is not None:
+            told, dead = group_info(txn, names, now_ms=0), dead_letters_of(txn, names, group, 0)
+            self.groups.add(names, (cast(int, told[5]), cast(int, told[4]), dead), number)
 
-
-def _names_in(full: bytes) -> tuple[bytes, bytes]:
-    """The namespace and the name in an `object_key`."""
-    namespace, _, name = full[2:].partition(b"\x00")
-    return namespace, name
+    def rank(self) -> bool:
+        """Ranks a portion of the functions; returns whether more may be left."""
+        began, has_more = monotonic(), True
+        while has_more and monotonic() < began + _PORTION_S:
+            has_more = self.functions.rank_next()
+        self.worked_s += monotonic() - began
+        return has_more
 
 
 class Surveyor:
@@ -116,7 +131,7 @@ class Surveyor:
     ) -> None:
         self._partitions = partitions
         self._is_stopping = is_stopping
-        self._last = Survey()
+        self._last = Survey(FunctionRuns({}))
         self._good_until = 0.0
         self._task: asyncio.Task[None] | None = None
 
@@ -129,15 +144,19 @@ class Surveyor:
         return self._last
 
     async def _run(self) -> None:
-        survey, paused_at = Survey(), 0.0
+        survey, paused_at = Survey(FunctionRuns(self._last.functions.seen)), 0.0
         for number in list(self._partitions):
-            for kind in (QUEUE_KIND, GROUP_KIND, _FUNCTION_KIND):
+            for kind in (QUEUE_KIND, GROUP_KIND, FUNCTION_KIND):
                 after = self._portion(survey, number, kind, b"")
                 while after or survey.worked_s > paused_at + _PORTION_S:
                     paused_at = survey.worked_s
                     await asyncio.sleep(0)
                     if after:
                         after = self._portion(survey, number, kind, after)
+        has_more = survey.rank()
+        while has_more:
+            await asyncio.sleep(0)
+            has_more = survey.rank()
         self._last, self._good_until = survey, monotonic() + _REST * survey.worked_s
 
     def _portion(self, survey: Survey, number: int, kind: bytes, after: bytes) -> bytes:
@@ -145,6 +164,6 @@ class Surveyor:
         if partition is None or self._is_stopping() or not partition.group.is_ready:
             return b""
         began = monotonic()
-        last = partition.look(partial(survey.read, number, kind, after))
+        last = partition.look(partial(survey.read, partition, kind, after))
         survey.worked_s += monotonic() - began
         return last or b""

@@ -122,13 +122,32 @@ METRICS: tuple[Metric, ...] = (
         _GROUP,
         "Records that a group has read and not acknowledged, at its leader",
     ),
+    Metric("flo_group_dead_records", "gauge", _GROUP, "Dead letters of a group, at its leader"),
     Metric(
         "flo_metrics_omitted",
         "gauge",
         ("kind",),
-        "Queues and groups beyond the 1,000 largest of this node",
+        "Queues and groups beyond the 1,000 largest of this node, and functions beyond 500",
     ),
     Metric("flo_runs", "gauge", ("state",), "Runs in the partitions that this node leads"),
+    Metric(
+        "flo_function_runs",
+        "gauge",
+        ("namespace", "function", "state"),
+        "Runs of a function in the partitions that this node leads",
+    ),
+    Metric(
+        "flo_function_oldest_ready_seconds",
+        "gauge",
+        ("namespace", "function"),
+        "How long its oldest ready run there has waited for a worker; 0 if it has none",
+    ),
+    Metric(
+        "flo_function_ends_total",
+        "counter",
+        ("namespace", "function", "outcome"),
+        "Runs of a function that ended while this node led their partition",
+    ),
     Metric(
         "flo_findings",
         "gauge",

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.findings.applications import FAILING, FAILING_HOURS, UNSERVED_RUNS
 from cluster.monitor.offers import Offers, lack
 from cluster.monitor.work_scan import KINDS, WorkScan
+from cluster.primitives.runs.record import FAILED, TIMED_OUT
 from cluster.services.relay import Relay
 
 if TYPE_CHECKING:
@@ -64,6 +65,13 @@ class WorkWatch:
         while self._step(scan, until) and monotonic() < until:
             pass
         self._worked_s += thread_time() - before_s
+
+    def note_end(self, name: "Name", state: int, now: float) -> None:
+        """A failure need not raise the number of failed runs: others are retried or expire."""
+        if state in (FAILED, TIMED_OUT):
+            for failures in (self._failures, self._judged):
+                if name in failures:
+                    failures[name] = (failures[name][0], now)
 
     def _step(self, scan: WorkScan, until: float) -> bool:
         """Returns whether there is more to do at once."""

@@ -325,6 +325,7 @@ class Partition:
             return False
         self._apply_due = False
         self.replica.listen(listening=bool(len(self.waiting)))
+        self.replica.ends.is_counting = group.is_ready
         before_ms = self.replica.stamp_ms
         applied = self.applying.run()
         if not applied:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from cluster.partition.store_pace import StorePace
     from cluster.primitives.context import Context
+    from cluster.primitives.runs.end_counts import EndCounts
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
     from cluster.state.recent import RecentChanges
@@ -187,6 +188,10 @@ class Replica:
     @property
     def partition_count(self) -> int:
         return cast("Context", self._machine.context).posts.partition_count
+
+    @property
+    def ends(self) -> EndCounts:
+        return cast("Context", self._machine.context).ends
 
     def recall(self, session: int, sequence: int) -> Result | None:
         """What a session knows of one of its commands; see `Sessions.recall`."""

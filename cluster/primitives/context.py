@@ -17,6 +17,7 @@ from cluster.primitives.objects import Objects
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
 from cluster.primitives.queue.leases import Leases
 from cluster.primitives.queue.rows import Queue, decode_queue
+from cluster.primitives.runs.end_counts import EndCounts
 from cluster.primitives.runs.functions import Function, decode_function
 from cluster.primitives.runs.posts import Posts
 from cluster.primitives.stream.commands import drop_stream
@@ -48,6 +49,7 @@ class Context(BaseContext):
         "bounds",
         "changed",
         "effects_run",
+        "ends",
         "expiry",
         "fresh_entries",
         "functions",
@@ -90,6 +92,7 @@ class Context(BaseContext):
         self.opened_groups: dict[tuple[bytes, bytes], Opened] = {}
         """By full key of the stream and name of the group."""
         self.functions: Objects[Function] = Objects(decode_function)
+        self.ends = EndCounts()
         self.posts = Posts(partition, partition_count)
         self.quiet: set[bytes] = set()
         """Namespaces that are known to have no key `ANNOUNCE`, which saves their runs a read."""

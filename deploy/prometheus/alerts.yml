@@ -380,3 +380,21 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: no node can be scraped"
           description: "Run `flo doctor`. To do: start the nodes, or check the way from Prometheus to their client ports."
+      - alert: FloFunctionFailureRatio
+        expr: sum by (job, namespace, function) (rate(flo_function_ends_total{function!="", outcome=~"failed|timed_out"}[15m])) / sum by (job, namespace, function) (rate(flo_function_ends_total{function!=""}[15m])) > 0.1
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: over 10 % of the runs of function {{ $labels.function }} in namespace {{ $labels.namespace }} fail"
+          description: "Run `flo doctor`. To do: `flo run ls {{ $labels.function }} -n {{ $labels.namespace }} --state failed --state timed_out` lists them; fix the cause, then retry them."
+      - alert: FloFunctionBacklog
+        expr: max by (job, namespace, function) (flo_function_oldest_ready_seconds) > 600
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a run of function {{ $labels.function }} in namespace {{ $labels.namespace }} has waited over 10 minutes for a worker"
+          description: "Run `flo doctor`. To do: start more workers, or raise their concurrency."

@@ -50,7 +50,7 @@ def test_the_files_are_current() -> None:
 
 
 def test_prometheus_accepts_configuration_and_rules() -> None:
-    assert f"{len(TABLE) + 2} rules found" in promtool("check", "rules", ALERTS)
+    assert f"{len(TABLE) + 4} rules found" in promtool("check", "rules", ALERTS)
     assert "1 rule files found" in promtool("check", "config", ALERTS.with_name("prometheus.yml"))
 
 
@@ -99,6 +99,49 @@ def test_nodes_that_cannot_be_scraped(tmp_path: Path) -> None:
     _check_rules(tmp_path, series, [("FloClusterNotScraped", whole)])
     series['up{job="flo", instance="b"}'] = "1x10"
     _check_rules(tmp_path, series, [("FloNodeNotScraped", one), ("FloClusterNotScraped", [])])
+
+
+def _of_function(metric: str, function: str, node: str, more: str = "") -> str:
+    return (
+        f'{metric}{{job="flo", instance="{node}", namespace="shop", function="{function}"{more}}}'
+    )
+
+
+_ADVISORY = {"job": "flo", "namespace": "shop", "severity": "advisory", "page": "false"}
+
+
+def test_the_failure_ratio_of_a_function_is_that_of_all_nodes(tmp_path: Path) -> None:
+    per_minute = {"charge": (80, 10, 10), "mail": (980, 10, 10), "": (0, 10, 10), "idle": (0, 0, 0)}
+    places = (("a", "completed"), ("b", "failed"), ("b", "timed_out"))
+    series = {
+        _of_function("flo_function_ends_total", function, node, f', outcome="{end}"'): f"0+{n}x10"
+        for function, ends in per_minute.items()
+        for (node, end), n in zip(places, ends, strict=True)
+    }
+    firing = _firing(
+        "over 10 % of the runs of function charge in namespace shop fail",
+        "`flo run ls charge -n shop --state failed --state timed_out` lists them; fix the cause,"
+        " then retry them",
+        function="charge",
+        **_ADVISORY,
+    )
+    _check_rules(tmp_path, series, [("FloFunctionFailureRatio", firing)])
+
+
+def test_a_backlog_that_lasts_fires_once_for_its_function(tmp_path: Path) -> None:
+    waits = {"charge": "600+60x10", "mail": "30x10", "caught_up": "700x8 0 0"}
+    series = {
+        _of_function("flo_function_oldest_ready_seconds", function, node): values
+        for function, values in waits.items()
+        for node in "ab"
+    }
+    firing = _firing(
+        "a run of function charge in namespace shop has waited over 10 minutes for a worker",
+        "start more workers, or raise their concurrency",
+        function="charge",
+        **_ADVISORY,
+    )
+    _check_rules(tmp_path, series, [("FloFunctionBacklog", firing)])
 
 
 def test_every_query_of_the_dashboard_parses(tmp_path: Path) -> None:

@@ -27,6 +27,7 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
         end_first_wait(context, run, _CUT)
     function = move(context, run, state)
     function.remove_demand(run.demand)
+    context.ends.add(run.namespace, run.function, state)
     if run.gate:
         lanes.leave(context, function, run)
     if run.listens:

@@ -18,6 +18,7 @@ import pytest
 
 from cluster.engine.host.inline import InlineEngine
 from cluster.findings import TABLE
+from cluster.monitor.work import WorkWatch
 from cluster.services.authorization import without_names
 from flo import App, Context, FloClient, FloError, NackOptions, StreamGroupReadOptions
 from flo.wire.messages.run_ids import format_id
@@ -518,7 +519,8 @@ async def test_function_failing(three: Watched, soon: None) -> None:
             assert found["severity"] == "advisory"
             assert (await three.flo("doctor", "--strict")).exit_code == 1
             await three.ready()
-            assert (await _follow(three, found, "ls")).count("failed") == 30
+            listed = await _follow(three, found, "ls")
+            assert all(run.id in listed for run in runs)
             broken.clear()
             for run in runs:
                 await run.retry()
@@ -530,12 +532,12 @@ async def test_a_function_is_failing_for_a_day_after_its_latest_failure(
     await one.start(1)
     app = _charging([True])
     async with one.client() as client, _serving(client, app):
-        await client.start(app.functions["charge"])
+        run = await client.start(app.functions["charge"])
         async with one.finding("function_failing", "1 failed"):
             one.clocks[1].skipped_s += 86_400
             one.clocks[1].wall_ahead_s -= 86_400
-        await client.start(app.functions["charge"])
-        async with one.finding("function_failing", "2 failed"):
+        await run.retry()
+        async with one.finding("function_failing", "1 failed"):
             await one.order("action", "delete", "charge")
 
 
@@ -603,7 +605,32 @@ async def test_queue_dead_letters(one: Watched, soon: None) -> None:
             await _follow(one, found, "requeue")
 
 
+async def test_a_pass_over_many_names_takes_many_ticks_and_keeps_the_worst(
+    one: Watched, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def bury(queue: str, count: int) -> None:
+        for _ in range(count):
+            await client.queue.enqueue(queue, b"x")
+        taken = (await client.queue.dequeue(queue, count)).messages
+        await client.queue.nack(queue, [each.seq for each in taken], NackOptions(to_dlq=True))
+
+    await one.start(1)
+    async with one.client() as client:
+        await asyncio.gather(*(bury(f"queue-{n}", 1 if n % 5 else 2) for n in range(100)))
+    monkeypatch.setattr("cluster.monitor.work.SLICE_S", -1.0)
+    watch = WorkWatch(one.running[1].monitor._sources)
+    for _ in range(100):
+        watch.tick(0.0)
+    assert not watch.affected
+    for _ in range(100):
+        watch.tick(0.0)
+    assert {each.name for each in watch.affected} == {f"queue-{n}" for n in range(0, 100, 5)}
+
+
 async def test_group_dead_letters(one: Watched, soon: None) -> None:
+    async def is_counted() -> bool:
+        return (await one.scrape()).sum("flo_group_dead_records", stream=stream) == 1
+
     await one.start(1)
     async with one.client() as client:
         for remedy in ("requeue", "purge", "trim"):
@@ -616,6 +643,7 @@ async def test_group_dead_letters(one: Watched, soon: None) -> None:
             async with one.finding("group_dead_letters", "has 1 dead letter") as found:
                 assert (found["stream"], found["group"]) == (stream, "audit")
                 assert "hello" in await _follow(one, found, "list")
+                await eventually("the metrics have it", is_counted)
                 if remedy == "trim":
                     await client.stream.append(stream, b"later")
                     await one.order("stream", "trim", stream, "--maxlen", "1")

@@ -4,6 +4,7 @@ import asyncio
 import re
 import subprocess
 import sys
+from collections import Counter
 from dataclasses import replace
 
 import httpx
@@ -57,6 +58,7 @@ async def test_both_formats_have_every_metric_and_pass_the_checks(three: Watched
             await client.queue.enqueue(name, b"x")
         await client.stream.append("events", b"x")
         await client.stream.group_create("events", "mail")
+        await client.start(App().function(name="welcome")(lambda: None))
     names: set[str] = set()
     rare = {"flo_copy_progress_ratio", "flo_certificate_expiry_timestamp_seconds"}
     rare.add("flo_backup_last_cut_timestamp_seconds")
@@ -183,6 +185,117 @@ async def test_queues_groups_and_runs(one: Watched, client: FloClient) -> None:
     assert scrape.sum("flo_group_pending_records", **group) == 1
     await client.stream.delete("events", force=True)
     await shows(one, 0, "flo_group_lag_records")
+
+
+def _job(name: str):
+    return App().function(name=name)(lambda: None)
+
+
+async def test_each_run_and_end_of_a_function_is_counted_by_one_node(three: Watched) -> None:
+    app = App()
+
+    @app.function(attempts=1)
+    async def divide(divisor: int) -> float:
+        return 1 / divisor
+
+    async def summed(name: str, label: str) -> dict[str, float]:
+        sums = Counter()
+        for node in three.running:
+            for each in (await three.scrape(node)).of(name, namespace="default", function="divide"):
+                sums[each.labels[label]] += each.value
+        return dict(+sums)
+
+    async def are_counted() -> bool:
+        return await summed("flo_function_runs", "state") == {"completed": 20, "failed": 10}
+
+    async with three.client() as client, client.new_worker(app) as worker:
+        working = asyncio.create_task(worker.start())
+        for number in range(30):
+            await client.start(divide, number % 3)
+        await eventually("all runs have ended", are_counted)
+        worker.stop()
+        await working
+    ends = await summed("flo_function_ends_total", "outcome")
+    # An end in the first entries of a new leader is not counted.
+    assert 0 < ends["completed"] <= 20
+    assert 0 < ends["failed"] <= 10
+    await three.running[1].monitor.hand_over()
+    await eventually("the new leaders count the runs", are_counted)
+    assert await summed("flo_function_ends_total", "outcome") == ends
+
+
+async def test_a_restarted_node_counts_no_earlier_end(one: Watched, client: FloClient) -> None:
+    for _ in range(3):
+        await (await client.start(_job("welcome"))).cancel()
+    await shows(one, 3, "flo_function_ends_total", function="welcome", outcome="cancelled")
+    await one.stop(1)
+    await one.start(1)
+    scrape = await shows(one, 3, "flo_function_runs", function="welcome")
+    assert scrape.sum("flo_function_ends_total") == 0
+
+
+async def test_the_wait_of_the_oldest_ready_run(one: Watched, client: FloClient) -> None:
+    async def waited(function: str, least: float) -> float:
+        found = []
+
+        async def is_reached() -> bool:
+            scrape = await one.scrape()
+            found[:] = scrape.of("flo_function_oldest_ready_seconds", function=function)
+            is_ready = scrape.sum("flo_function_runs", function=function, state="ready")
+            return bool(is_ready and found[0].value >= least)
+
+        await eventually(f"{function} has waited {least} s", is_reached)
+        return found[0].value
+
+    oldest = await client.start(_job("welcome"))
+    await client.start(_job("remind"), delay="1h")
+    one.clocks[1].skipped_s += 3600
+    for _ in range(24):  # They go first, in every partition.
+        await client.start(_job("welcome"), priority=200)
+    assert await waited("welcome", 3600) < 4200
+    assert await waited("remind", 0) < 600, "a delay is no wait for a worker"
+    one.clocks[1].skipped_s += 1200
+    assert await waited("remind", 1200) < 1800
+    await oldest.cancel()
+    await shows(one, 24, "flo_function_runs", function="welcome", state="ready")
+    assert await waited("welcome", 1200) < 1800
+
+
+async def test_functions_beyond_the_limit_have_no_series_of_their_own(
+    one: Watched, client: FloClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster.monitor.function_metrics.FUNCTIONS_MAX", 2)
+    for name, ready in {"a": 0, "b": 1, "c": 3, "d": 2}.items():
+        await (await client.start(_job(name))).cancel()
+        await one.scrape()
+        for _ in range(ready):
+            await client.start(_job(name))
+    scrape = await shows(one, 5, "flo_function_runs", state="ready")
+    assert {each.labels["function"] for each in scrape.of("flo_function_runs")} == {"c", "d"}
+    assert scrape.sum("flo_metrics_omitted", kind="function") == 2
+
+    async def ends() -> dict[str, float]:
+        found = (await one.scrape()).of("flo_function_ends_total", outcome="cancelled")
+        return {each.labels["function"]: each.value for each in found}
+
+    assert await ends() == {"a": 1, "b": 1, "": 2}
+    one.clocks[1].skipped_s += 3600
+    await (await client.start(_job("d"))).cancel()
+    assert await ends() == {"b": 1, "d": 1, "": 2}
+
+
+async def test_a_scrape_for_some_namespaces_names_no_other_function(
+    one: Watched, client: FloClient
+) -> None:
+    await (await client.start(_job("welcome"))).cancel()
+    async with one.client(namespace="secret") as other:
+        await (await other.start(_job("payroll"))).cancel()
+    await shows(one, 2, "flo_function_runs")
+    body, _ = await one.running[1].monitor.metrics("", frozenset([b"default"]))
+    assert b"payroll" not in body
+    assert b"secret" not in body
+    for name in ("flo_function_runs", "flo_function_ends_total"):
+        assert Scrape(body).sum(name, function="welcome") == 1
 
 
 async def test_only_the_largest_queues_are_shown(
