@@ -2,6 +2,7 @@
 
 from flo.web import (
     _access,
+    _blocked_runs,
     _cluster,
     _files,
     _groups,
@@ -28,6 +29,7 @@ _PARTS = (
     _runs,
     _run_search,
     _run_history,
+    _blocked_runs,
     _workflows,
     _triggers,
     _redis,

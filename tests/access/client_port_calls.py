@@ -91,7 +91,7 @@ def runs(call):
         call(f"POST /v1/runs/{{run}}/{verb}")
     for path in ("functions/{function}/runs", "actions/{action}/invoke", "events/{event}"):
         call(f"POST /v1/{path}", {})
-    for path in ("functions", "runs", "actions", "workers"):
+    for path in ("functions", "runs", "blocked-runs", "actions", "workers"):
         assert call(f"GET /v1/{path}")[path]
 
 

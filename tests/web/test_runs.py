@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from flo import App, Context, NonRetryableError
+from flo.web._blocked_runs import COUNTED_MAX
 from tests.support.waiting import until_sync
 from tests.web.support import ok, pages, refused
 
@@ -193,3 +194,39 @@ def test_a_stored_step_is_accepted(sdk, api):
         assert (shown(api, run, "completed")["output"], charged) == ('"goods"', ["goods"])
     entries = ok(api.get(f"/v1/runs/{run}/history"))["entries"]
     assert "meant so" in [each["reason"] for each in entries]
+
+
+def test_blocked_runs_are_counted_up_to_a_limit(api, sdk):
+    def shipping(address: str) -> App:
+        app = App(edition=2)
+
+        @app.function
+        async def ship(ctx: Context) -> None:
+            await ctx.step(str.upper, address)
+            await ctx.receive("packed")
+
+        return app
+
+    def serve(app: App, condition) -> None:
+        worker = sdk.new_worker(app)
+        with ThreadPoolExecutor() as threads:
+            working = threads.submit(worker.start)
+            try:
+                until_sync(condition, pause_s=0.1)
+            finally:
+                worker.stop()
+                working.result()
+
+    def counted() -> list:
+        return ok(api.get("/v1/blocked-runs"))["functions"]
+
+    old = shipping("old")
+    runs = [sdk.start(old.functions["ship"]) for _ in range(COUNTED_MAX + 1)]
+    sdk.start("ship", delay="1h")
+    serve(old, lambda: sdk.runs.functions()[0].counts["waiting"] == len(runs))
+    assert counted() == []
+    for some, count, more in (runs[:2], 2, False), (runs[2:], COUNTED_MAX, True):
+        for run in some:
+            run.send("packed")
+        wanted = [{"function": "ship", "blocked": count, "more": more}]
+        serve(shipping("new"), lambda wanted=wanted: counted() == wanted)

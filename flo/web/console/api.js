@@ -100,6 +100,9 @@ export const unlessMissing = (answer) =>
 
 const watchers = new Set();
 
+/** Reads everything on the page again. */
+export const refresh = () => watchers.forEach(({ ask }) => ask());
+
 /** A request that changes something. Everything on the page is read again afterwards. */
 export async function change(method, target, options) {
   // A read that has begun could go on to ask for what this deletes.
@@ -107,7 +110,7 @@ export async function change(method, target, options) {
   try {
     return await request(method, target, options);
   } finally {
-    watchers.forEach(({ ask }) => ask());
+    refresh();
   }
 }
 

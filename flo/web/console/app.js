@@ -8,6 +8,7 @@ import { Icon } from "./icons.js";
 import { Access, Lacking } from "./pages/access.js";
 import { Clients } from "./pages/clients.js";
 import { Docs } from "./pages/docs.js";
+import { Events } from "./pages/events.js";
 import { Keys } from "./pages/keys.js";
 import { Overview } from "./pages/overview.js";
 import { Queues } from "./pages/queues.js";
@@ -16,6 +17,7 @@ import { Schedules } from "./pages/schedules.js";
 import { SignIn } from "./pages/sign_in.js";
 import { Streams } from "./pages/streams.js";
 import { TryIt } from "./pages/try.js";
+import { Workers } from "./pages/workers.js";
 import { Workflows } from "./pages/workflows.js";
 import { go, href, useRoute, vary } from "./route.js";
 import { may, ownKey, rightText, signOut, useSession } from "./session.js";
@@ -35,6 +37,8 @@ const PAGES = [
   { at: "streams", title: "Streams", Page: Streams },
   { at: "keys", title: "Keys", Page: Keys },
   { at: "runs", title: "Runs", Page: Runs },
+  { at: "workers", title: "Workers", Page: Workers },
+  { at: "events", title: "Events", Page: Events },
   { at: "workflows", title: "Workflows", Page: Workflows },
   { at: "schedules", title: "Schedules", Page: Schedules },
   { at: "clients", title: "Clients", Page: Clients, isGlobal: true },

@@ -1,6 +1,7 @@
 // Modal forms. They live outside the page, so that its updates leave their input and focus alone.
 
 import { shown } from "./bytes.js";
+import { capital } from "./format.js";
 import { Alert, failure, notify } from "./ui.js";
 import { html, useLayoutEffect, useRef, useState } from "./vendor/standalone.module.js";
 
@@ -12,6 +13,10 @@ let opened = 0;
  *
  * `run` gets the values of the fields and returns what to tell; if it throws, the dialog stays.
  * With `destroys`, that name has to be typed first. Without `verb` it only shows something.
+ * `prepare` runs when the dialog opens, and returns further parts of the question.
+ *
+ * The last argument of `prepare` and `run` has a `signal` that closing the dialog aborts, and a
+ * function `report` that shows the progress.
  */
 export const ask = (question) => show({ ...question, key: ++opened });
 
@@ -28,12 +33,23 @@ export function Dialogs() {
   return question && html`<${Dialog} ...${question} closed=${closed} />`;
 }
 
-function Dialog({ title, text, fields, verb, destroys, run, closed }) {
+function Dialog({ prepare, closed, ...question }) {
   const dialog = useRef();
+  const [prepared, setPrepared] = useState({});
+  const { title, text, fields, verb, destroys, run } = { ...question, ...prepared };
+  const [progress, report] = useState(null);
+  const [closing] = useState(() => new AbortController());
+  const task = { signal: closing.signal, report };
   const [typed, setTyped] = useState("");
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState(null);
-  useLayoutEffect(() => dialog.current.showModal(), []);
+  useLayoutEffect(() => {
+    dialog.current.showModal();
+    prepare?.(task)
+      .then(setPrepared, (problem) => setError(capital(problem.message)))
+      .finally(() => report(null));
+    return () => closing.abort();
+  }, []);
   const guarded = destroys !== undefined;
   const allowed = !busy && (!guarded || typed.trim() === shown(destroys).trim());
   const submit = async (event) => {
@@ -41,12 +57,13 @@ function Dialog({ title, text, fields, verb, destroys, run, closed }) {
     if (!allowed) return;
     setBusy(true);
     try {
-      const told = await run(Object.fromEntries(new FormData(event.target)));
+      const told = await run(Object.fromEntries(new FormData(event.target)), task);
       dialog.current?.close();
       if (told) notify(told);
     } catch (problem) {
       if (!dialog.current?.open) return notify(failure(problem), "critical");
       setError(failure(problem));
+      report(null);
       setBusy(false);
     }
   };
@@ -61,7 +78,7 @@ function Dialog({ title, text, fields, verb, destroys, run, closed }) {
         <input value=${typed} onInput=${({ target }) => setTyped(target.value)} />
       </label>`
       }
-      ${error && html`<${Alert}>${error}<//>`}
+      ${progress} ${error && html`<${Alert}>${error}<//>`}
       <div class="actions">
         <button type="button" onClick=${() => dialog.current.close()}>Close</button>
         ${

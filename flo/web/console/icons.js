@@ -7,6 +7,8 @@ const PATHS = {
   streams: "M3 7c3-3 6-3 9 0s6 3 9 0M3 12.5c3-3 6-3 9 0s6 3 9 0M3 18c3-3 6-3 9 0s6 3 9 0",
   keys: "M8 11a4.5 4.5 0 1 0 0 9a4.5 4.5 0 0 0 0-9M11.3 12.2L20 3.5M16.5 7l3 3",
   runs: `${RING}M10 8.5l5.5 3.5l-5.5 3.5z`,
+  workers: "M7 7h10v10H7zM10 3v4M14 3v4M10 17v4M14 17v4M3 10h4M3 14h4M17 10h4M17 14h4",
+  events: "M13 3L5 13.5h6L10 21l9-11h-6.5z",
   workflows: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4",
   schedules: `${RING}M12 7v5l3.5 2`,
   clients: "M9 3v5M15 3v5M6 8h12v4a6 6 0 0 1-12 0zM12 18v3",

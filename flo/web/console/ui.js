@@ -61,6 +61,13 @@ export function Ago({ ms }) {
   return html`<time title=${date(ms)}>${text}</time>`;
 }
 
+/** A bar with a text. Without `of` it shows that work goes on. */
+export const Progress = ({ done, of, children }) =>
+  html`<label class="progress">
+    ${of ? html`<progress value=${done} max=${of} />` : html`<progress />`}
+    <span class="muted">${children}</span>
+  </label>`;
+
 /** Figures side by side, from an object of labels and contents. */
 export const Figures = ({ of }) =>
   html`<dl class="figures">
@@ -69,7 +76,10 @@ export const Figures = ({ of }) =>
     )}
   </dl>`;
 
-/** Each column has a `title`, a function `cell` of the row, and perhaps a `kind` for its style. */
+/**
+ * Each column has a `title` or a `head`, a function `cell` of the row, and perhaps a `kind` for its
+ * style.
+ */
 export function Table({ label, columns, rows, id }) {
   const kept = columns.filter(Boolean);
   return html`<div class="scrolls">
@@ -77,9 +87,9 @@ export function Table({ label, columns, rows, id }) {
       <thead>
         <tr>
           ${kept.map(
-            ({ title, kind }) =>
+            ({ title, head = title, kind }) =>
               html`<th scope="col" class=${kind}>
-                ${title ?? html`<span class="unseen">Actions</span>`}
+                ${head ?? html`<span class="unseen">Actions</span>`}
               </th>`,
           )}
         </tr>

@@ -78,11 +78,13 @@ class Shop:
 
 @asynccontextmanager
 async def serving(client: FloClient, app: App, worker_id: str = "shop-1") -> AsyncIterator[None]:
-    """A worker, from the time that the cluster has all of its functions."""
+    """A worker, from the time that it is listed and its functions are defined."""
     worker = client.new_worker(app, worker_id=worker_id)
     working = asyncio.create_task(worker.start())
     try:
-        while len(await client.runs.functions()) < len(app.functions):
+        while not (await client.worker.list()).workers or (
+            set(app.functions) - {each.name for each in await client.runs.functions()}
+        ):
             assert not working.done(), working.exception()
         yield
     finally:

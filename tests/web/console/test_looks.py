@@ -54,9 +54,10 @@ async def fill_shop(client: FloClient) -> str:
         await client.kv.put("customer:42", {"name": "Ada Lovelace", "plan": plan, "seats": seats})
     async with Shop(refusal="the card has expired").served(client):
         await client.call("greet", "Ada")
-        run = await client.start("checkout", {"id": 1042, "items": 2})
-        with pytest.raises(RunFailedError):
-            await run.result()
+        for number in range(1040, 1043):
+            run = await client.start("checkout", {"id": number, "items": 2}, key=f"order-{number}")
+            with pytest.raises(RunFailedError):
+                await run.result()
         await client.workflow.create("order", ORDER)
         order = {"id": 1043, "items": 1, "customer": "Ada"}
         await client.workflow.start("order", order, WorkflowStartOptions(run_id="order-1043"))
@@ -71,13 +72,14 @@ async def failed_run(nodes: EmbeddedCluster) -> str:
         await client.queue.enqueue(LONG, LONG)
         await client.stream.append(LONG, LONG)
         await client.kv.put(LONG, LONG.encode() + b"\xff")
+        await client.emit(LONG, LONG, key=LONG)
         return await fill_shop(client)
 
 
 async def every_page(console: Console, run: str) -> AsyncIterator[None]:
     """Yields when a page has its data, and last with a dialog open."""
     for path, query, text in [
-        ([], {}, "Partitions"),
+        ([], {}, "Dead letters in"),
         (["queues"], {}, LONG),
         (["queues", "mail"], {"tab": "dead"}, "Send back"),
         (["streams"], {}, LONG),
@@ -89,6 +91,8 @@ async def every_page(console: Console, run: str) -> AsyncIterator[None]:
         (["runs"], {}, run),
         (["runs", run], {}, "charge_card"),
         (["runs"], {"tab": "functions"}, "Europe/London"),
+        (["workers"], {}, "No workers"),
+        (["events"], {}, LONG),
         (["workflows"], {}, "order-1043"),
         (["workflows", "order"], {}, "kind: Workflow"),
         (["workflows", "order", "runs", "order-1043"], {}, "signal matched"),
@@ -184,6 +188,12 @@ async def test_the_pictures_of_the_documentation(
         await console.shows("signal matched")
         await take("workflow")
         await page.set_viewport_size(desk["viewport"])
+
+        await console.open("runs", state="failed")
+        for at in range(2):
+            await console.rows("Runs").nth(at).get_by_role("checkbox").check()
+        await page.mouse.move(0, 0)
+        await take("runs")
 
         await page.emulate_media(color_scheme="dark")
         await console.open("runs", failed_run)

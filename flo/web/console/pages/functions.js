@@ -78,6 +78,9 @@ const COLUMNS = [
 /** Whether a user has defined it: the engine also has functions for its own work. */
 export const isOfUser = (row) => !row.engine || Boolean(workflowOf(row.function));
 
+/** The same by name. Cancelling the run of a schedule would end that schedule. */
+export const isOfEngine = (name) => name === "@deploy" || name.startsWith("@schedule/");
+
 export function FunctionTable({ rows, schedules }) {
   const byName = new Map(schedules.map((each) => [each.function, each]));
   return html`<${Table}

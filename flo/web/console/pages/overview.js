@@ -3,6 +3,7 @@ import { Chart } from "../chart.js";
 import { ask } from "../dialog.js";
 import { count, NOTHING, plural, size, span } from "../format.js";
 import { Icon } from "../icons.js";
+import { href } from "../route.js";
 import { may } from "../session.js";
 import {
   Badge,
@@ -18,6 +19,8 @@ import {
   Table,
 } from "../ui.js";
 import { html } from "../vendor/standalone.module.js";
+import { FAILED } from "./run.js";
+import { Work } from "./work.js";
 
 /** Each partition with its leader, and for each of its replicas what that node has told last. */
 function partitionsOf(status) {
@@ -87,19 +90,33 @@ function planFor(replica) {
   return !replica.voter && "copy without a vote";
 }
 
+const SEVERITIES = ["critical", "warning", "advisory"];
+
+const STATES_OF = { function_failing: FAILED.join(","), runs_unserved: "ready" };
+
+/** The link to what a finding is about, if it names that. */
+function Subject({ code, names: { namespace, function: name, queue, stream, group } }) {
+  const link = (text, path, query) =>
+    html`<a class="subject" href=${href(path, { namespace, ...query })}>${text}</a>`;
+  if (name) return link("Show the runs", ["runs"], { function: name, state: STATES_OF[code] });
+  const path = queue ? ["queues", queue] : group && ["streams", stream, "groups", group];
+  return path && link("Show the dead letters", path, { tab: "dead" });
+}
+
 function Findings({ status }) {
   const { findings = [], nodes, partition_count: partitions } = status;
   const moving = status.plan?.moving.filter(({ partition }) => partition < partitions).length;
-  const worstFirst = (a, b) => (b.severity === "critical") - (a.severity === "critical");
+  const worstFirst = (a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity);
   const toneOf = (severity) => (severity === "advisory" ? "warning" : severity);
   return html`<ul class="findings" aria-label="Findings">
     ${findings.toSorted(worstFirst).map(
-      ({ code, severity, sentence, advice }) =>
+      ({ code, severity, sentence, advice, ...names }) =>
         html`<li class="alert ${toneOf(severity)}">
           <${Icon} name=${toneOf(severity)} />
           <div>
             <span class="unseen">${severity}: </span>
             <strong><${Sentence} text=${sentence} /></strong>
+            <${Subject} code=${code} names=${names} />
             <p><${Sentence} text=${advice} /></p>
           </div>
           <${Badge} tone=${toneOf(severity)}>${code}<//>
@@ -295,6 +312,7 @@ export function Overview({ route, cluster, access }) {
         const partitions = partitionsOf(status);
         return html`
           <${Findings} status=${status} />
+          ${may(access, "read", route.namespace) && html`<${Work} route=${route} status=${status} />`}
           ${status.hosted && html`<${Rates} />`}
           <${Nodes} status=${status} partitions=${partitions} access=${access} />
           <${Partitions} route=${route} partitions=${partitions} />

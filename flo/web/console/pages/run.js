@@ -5,7 +5,19 @@ import { bytesIn, shown } from "../bytes.js";
 import { ask, Field } from "../dialog.js";
 import { count, NOTHING, span } from "../format.js";
 import { href } from "../route.js";
-import { Action, Ago, Alert, Badge, Card, Empty, Figures, Heading, Loaded, Sentence } from "../ui.js";
+import {
+  Action,
+  Ago,
+  Alert,
+  Badge,
+  Card,
+  Empty,
+  Figures,
+  Heading,
+  Loaded,
+  Progress,
+  Sentence,
+} from "../ui.js";
 import { Value } from "../value.js";
 import { html, useRef } from "../vendor/standalone.module.js";
 import { emit } from "./functions.js";
@@ -23,6 +35,7 @@ export const STATES = {
   cancelled: "",
   timed_out: "critical",
 };
+export const FAILED = ["failed", "timed_out"];
 const EDITABLE = ["step", "call", "receive", "event"];
 
 export const isRunId = (text) => /^r[0-7][0-9a-v]{25}$/.test(text);
@@ -61,7 +74,7 @@ function again(run, from) {
 const cancel = (run) =>
   ask({
     title: `Cancel this run of ${shown(run.function)}`,
-    text: "Child runs that no other run waits for are cancelled too. Finished steps are not compensated.",
+    text: "Child runs that no other run waits for are cancelled too. Compensations run only with compensate_on_cancel, the default of edition 2.",
     fields: html`<${Field} label="Reason" name="reason" placeholder="none" />`,
     destroys: run.function,
     verb: "Cancel the run",
@@ -93,6 +106,29 @@ function Emit({ run }) {
   return wait && html`<button onClick=${() => emit(wait.name)}>Emit the event</button>`;
 }
 
+/** A run may have several mismatches. The reason of its block ends with the one to accept. */
+function Accept({ run }) {
+  const isOpen = ({ id, status, output }) =>
+    id.startsWith("@mismatch/") && status === "done" && output === "false";
+  const named = /flo run accept \w+ ([0-9]+)$/m.exec(run.why.join("\n"))?.[1];
+  const record = run.steps.findLast((step) => isOpen(step) && step.id.endsWith(`/${named}`));
+  if (!record) return null;
+  const accept = () =>
+    ask({
+      title: `Accept the stored step ${named}`,
+      text: record.id.startsWith("@mismatch/differs/")
+        ? "The code gets the stored result, although it asks for another step or other arguments."
+        : "The run goes on without this step, and without the stored steps after it.",
+      fields: html`<${Field} label="Reason" name="reason" maxlength="250" required />`,
+      verb: "Accept",
+      run: async ({ reason }) => {
+        await write("POST", path`runs/${run.id}/steps/${named}/accept`, { query: { reason } });
+        return "Accepted the stored step.";
+      },
+    });
+  return html`<button class="solid" onClick=${accept}>Accept step ${named}</button>`;
+}
+
 const Actions = ({ run }) =>
   run.ended_ms
     ? html`<button class="solid" onClick=${() => again(run)}>Run again</button>`
@@ -106,7 +142,7 @@ const Actions = ({ run }) =>
           ${run.paused ? "Resume" : "Pause"}
         <//>
         <button onClick=${() => send(run)}>Send a message</button>
-        <${Emit} run=${run} />`;
+        <${Emit} run=${run} /><${Accept} run=${run} />`;
 
 function StepActions({ run, step }) {
   if (step.status === "dropped") return null;
@@ -134,6 +170,29 @@ export const Data = ({ title, bytes, none }) =>
     </div>
   <//>`;
 
+/** While a step waits for its next attempt, the run has a traceback but no error. */
+const Failure = ({ run: { error, traceback, ended_ms: ended } }) =>
+  html`<${Alert} tone=${ended ? "critical" : "warning"}>
+    <strong>${ended ? "The run ended without a result" : "An attempt has failed"}</strong>
+    ${error && html`<pre>${error}</pre>`}
+    ${
+      traceback &&
+      html`<pre class="block traceback" role="group" aria-label="Traceback" tabindex="0">${traceback}</pre>`
+    }
+  <//>`;
+
+function RunProgress({ run: { progress, state } }) {
+  const { done, total, message } = progress;
+  const amount = [done, total].filter((it) => it !== null).map((it) => it.toLocaleString("en-US"));
+  const text = [amount.join(" of "), shown(message)].filter(Boolean).join(" · ");
+  const hasBar = total || state === "running";
+  return html`<${Card} title="Progress">
+    <div class="inside">
+      ${hasBar ? html`<${Progress} done=${done} of=${total}>${text}<//>` : html`<p>${text}</p>`}
+    </div>
+  <//>`;
+}
+
 const Details = ({ route, run, history, at }) => html`
   ${at !== null && html`<${Moment} key="moment" at=${at} history=${history} />`}
   <${Figures}
@@ -147,13 +206,8 @@ const Details = ({ route, run, history, at }) => html`
       Priority: run.priority,
     }}
   />
-  ${
-    run.error &&
-    html`<${Alert} key="error" tone=${run.ended_ms ? "critical" : "warning"}>
-    <strong>${run.ended_ms ? "The run ended without a result" : "An attempt has failed"}</strong>
-    <pre>${run.error}</pre>
-  <//>`
-  }
+  ${run.progress && html`<${RunProgress} key="progress" run=${run} />`}
+  ${(run.error || run.traceback) && html`<${Failure} key="error" run=${run} />`}
   ${
     run.why.length > 0 &&
     html`<div key="why" class="alert busy">
@@ -187,12 +241,15 @@ export function Run({ route, id }) {
   );
   const { run, past, history, at } = live.data ?? {};
   const workflow = run && workflowOf(run.function);
+  const alike = FAILED.includes(run?.state) && { function: run.function, state: FAILED.join(",") };
   const note =
     run &&
     html`<span class="mono">${id}</span>
+      ${run.key && ` · key ${shown(run.key)}`}
       ${run.worker && ` · worker ${shown(run.worker)}`}
       ${run.labels.length > 0 && ` · needs ${shown(run.labels.join(", "))}`}
       ${run.parent && html` · <a href=${href(["runs", run.parent])}>its caller</a>`}
+      ${alike && html` · <a href=${href(["runs"], alike)}>failed runs of this function</a>`}
       ${workflow && html` · <a href=${href(["workflows", workflow, "runs", id])}>its path</a>`}`;
   return html`
     <${Heading} title=${run?.function ?? id} above=${[["Runs", ["runs"]]]} note=${note}>

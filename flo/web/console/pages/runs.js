@@ -2,13 +2,11 @@ import { path, useLive, write } from "../api.js";
 import { shown } from "../bytes.js";
 import { ask, Field } from "../dialog.js";
 import { capital, count, NOTHING, span } from "../format.js";
-import { go, href } from "../route.js";
+import { go, href, varied } from "../route.js";
 import {
   Ago,
   Card,
-  Choice,
   Code,
-  Count,
   Empty,
   Filter,
   Heading,
@@ -20,9 +18,11 @@ import {
   Table,
   Tabs,
 } from "../ui.js";
-import { html } from "../vendor/standalone.module.js";
+import { html, useLayoutEffect, useState } from "../vendor/standalone.module.js";
 import { emit, FunctionTable, isOfUser } from "./functions.js";
 import { isRunId, Run, State, STATES } from "./run.js";
+import { BulkActions } from "./run_bulk.js";
+import { filterOf, Filters, NO_FILTER, statesOf } from "./run_filter.js";
 import { workflowOf } from "./schedules.js";
 
 const FIRST = `from flo import App
@@ -63,15 +63,48 @@ const start = (functions, chosen) =>
     },
   });
 
-const COLUMNS = [
+/** The runs that are ticked, by their ids. They stay so when newer runs push them off the page. */
+function useSelection(filter, listed) {
+  const [ticked, setTicked] = useState(new Map());
+  const clear = () => setTicked(new Map());
+  useLayoutEffect(() => void (ticked.size && clear()), [filter]);
+  const set = (runs, isTicked) => {
+    const next = new Map(ticked);
+    runs.forEach((run) => (isTicked ? next.set(run.id, run) : next.delete(run.id)));
+    setTicked(next);
+  };
+  const box = (label, runs) =>
+    html`<input
+      type="checkbox"
+      aria-label=${label}
+      checked=${runs.every(({ id }) => ticked.has(id))}
+      onChange=${({ target }) => set(runs, target.checked)}
+    />`;
+  const latest = (run) => listed.find(({ id }) => id === run.id) ?? run;
+  return { selected: [...ticked.values()].map(latest), box, clear };
+}
+
+function LastError({ run }) {
+  const text = run.blocked ?? (run.state === "completed" ? null : run.error);
+  return text && html`<span class="clipped" title=${text}>${shown(text.split("\n")[0])}</span>`;
+}
+
+const columnsOf = (rows, box) => [
+  { head: box("Select this page", rows), kind: "tick", cell: (run) => box(`Select ${run.id}`, [run]) },
   {
     title: "Run",
-    kind: "tight mono",
-    cell: ({ id }) => html`<a href=${href(["runs", id])}>${id}</a>`,
+    kind: "run",
+    cell: ({ id, key }) =>
+      html`<a class="mono" href=${href(["runs", id])}>${id}</a>
+        ${key && html`<span class="clipped muted" title=${shown(key)}>key ${shown(key)}</span>`}`,
   },
   { title: "Function", kind: "long", cell: (run) => html`<${Name} of=${run.function} />` },
   { title: "State", cell: (run) => html`<${State} run=${run} />` },
-  { title: "Steps", kind: "number", cell: (run) => html`<${Count} of=${run.step_count} />` },
+  rows.some((run) => LastError({ run })) && {
+    title: "Error",
+    kind: "wide error",
+    cell: (run) => html`<${LastError} run=${run} />`,
+  },
   { title: "Started", kind: "number", cell: (run) => html`<${Ago} ms=${run.created_ms} />` },
   {
     title: "Took",
@@ -88,8 +121,8 @@ function Counts({ route, functions }) {
     ${Object.entries(STATES).map(([state, tone]) => {
       const total = counted.reduce((sum, { counts }) => sum + (counts[state] ?? 0), 0);
       return html`<a
-        href=${href(["runs"], { function: name, state: state === chosen ? null : state })}
-        aria-current=${state === chosen ? "true" : null}
+        href=${varied({ state: state === chosen ? null : state, cursor: null })}
+        aria-current=${statesOf(route.query).includes(state) ? "true" : null}
       >
         <span class="dot ${total ? tone : ""}">${capital(state.replace("_", " "))}</span>${" "}
         <strong class=${total ? "" : "muted"}>${count(total)}</strong>
@@ -103,7 +136,7 @@ const Views = ({ chosen }) =>
     label="View"
     tabs=${{ "": "Runs", functions: "Functions" }}
     chosen=${chosen}
-    also=${{ cursor: null, function: null, state: null }}
+    also=${NO_FILTER}
   />`;
 
 const emitButton = html`<button onClick=${() => emit()}>Emit an event</button>`;
@@ -136,7 +169,8 @@ function Functions({ route }) {
 }
 
 function List({ route }) {
-  const { function: name, state, cursor, id = "" } = route.query;
+  const { function: name, state, key, label, since, until, cursor, id = "" } = route.query;
+  const filter = JSON.stringify([name, state, key, label, since, until]);
   const live = useLive(
     async (get) => {
       const { functions } = await get("v1/functions");
@@ -144,29 +178,24 @@ function List({ route }) {
       return {
         functions,
         schedules: name ? await schedulesOf(get, functions, name) : [],
-        ...(await get("v1/runs", { function: name, state, cursor, limit: PAGE })),
+        ...(await get("v1/runs", { ...filterOf(route.query), cursor, limit: PAGE })),
+        filter,
       };
     },
-    [name, state, cursor],
+    [filter, cursor],
   );
   const functions = live.data?.functions ?? [];
   const startable = functions.filter((each) => !each.deleted && isOfUser(each));
   const chosen = functions.filter((each) => each.function === name && isOfUser(each));
-  const names = [["", "All functions"], ...functions.map((each) => [each.function, each.function])];
-  const states = [
-    ["", "All states"],
-    ...Object.keys(STATES).map((each) => [each, each.replace("_", " ")]),
-  ];
-  const tools = html`
-    <${Filter} route=${route} name="id" label="Id of a run" />
-    <${Choice} route=${route} name="function" label="Function" options=${names} />
-    <${Choice} route=${route} name="state" label="State" options=${states} />
-  `;
   const wanted = id.trim();
-  const listed = ({ runs }) => {
+  const { selected, box, clear } = useSelection(filter + wanted, live.data?.runs ?? []);
+  const listed = ({ runs, filter: answered = filter }) => {
+    // The rows of an earlier filter must not pass for the answer to one that is refused.
+    if (live.error && answered !== filter) return null;
     const rows = runs.filter((run) => run.id.includes(wanted));
     if (rows.length) {
-      return html`<${Table} label="Runs" columns=${COLUMNS} rows=${rows} id=${(run) => run.id} />`;
+      return html`<${BulkActions} route=${route} selected=${selected} clear=${clear} />
+        <${Table} label="Runs" columns=${columnsOf(rows, box)} rows=${rows} id=${(run) => run.id} />`;
     }
     if (isRunId(wanted)) {
       return html`<${Empty} title="It is not on this page">
@@ -196,7 +225,8 @@ function List({ route }) {
       <${FunctionTable} rows=${chosen} schedules=${live.data.schedules ?? []} />
     <//>`
     }
-    <${Card} key="runs" tools=${tools}>
+    <${Card} key="runs" >
+      <${Filters} route=${route} functions=${functions} />
       <${Loaded} live=${live}>${listed}<//>
       <${Pager} route=${route} next=${live.data?.cursor} />
     <//>
