@@ -22,7 +22,8 @@ def runs(**given: Unpack[Given]) -> None:
 
     These are installed from PyPI, apart, the first time. Celery needs redis-server on the PATH,
     DBOS needs initdb and postgres. Both servers are single nodes, which replicate nothing;
-    celery-flo and celery-wait are Celery on Flo, and on a Redis with a replica.
+    celery-flo and celery-wait are Celery on Flo, and on a Redis with a replica. flo runs
+    `flo worker`, and flo-library client.new_worker. Only these have the CPU-bound workload cpu.
     """
     hold_contest(SYSTEMS, given, {})
 

@@ -16,7 +16,7 @@ from bench.runs import figures
 from bench.runs.program import OUTCOME_FILE, Assignment
 from bench.runs.systems import Place, System
 
-WORKLOADS = ("job", "function", "call")
+WORKLOADS = ("job", "function", "call", "cpu")
 
 
 @dataclass(frozen=True)

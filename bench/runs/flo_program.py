@@ -1,22 +1,30 @@
 """The worker and the caller of Flo."""
 
 import asyncio
+import json
+import os
 import signal
+import sys
 from collections.abc import AsyncGenerator, Awaitable
 from contextlib import asynccontextmanager, closing
 from datetime import UTC, datetime
+from typing import NoReturn
 
 import uvloop
 
 from bench.harness.cluster_view import ask
 from bench.runs import program
 from flo import App, Context, FloClient
+from flo.functions._store.gateway import Gateway
 from flo.wire.messages.core import Body
 from flo.wire.messages.run import FunctionList, Functions, RunReport
 from flo.wire.routing import slot_of
 from flo.wire.run_terms import Next, RunState
 
 NAMESPACE = "default"
+_SQUARES = 500_000
+"""The work of a `cpu` job, which is pure Python."""
+_ASSIGNMENT = "BENCH_ASSIGNMENT"
 
 
 async def echo(ticket: str) -> str:
@@ -31,9 +39,14 @@ async def five_steps(ctx: Context, ticket: str) -> str:
     return ticket
 
 
-def app_of(workload: str, due_s: float = 0.0) -> App:
+def compute(ticket: str) -> str:
+    sum(number * number for number in range(_SQUARES))
+    return ticket
+
+
+def app_of(workload: str, due_s: float = 0.0, app: App | None = None) -> App:
     """An app with one function, named like the workload. A `sleeper` wakes at a unix time."""
-    app, due = App(), datetime.fromtimestamp(due_s, UTC)
+    app, due = app or App(), datetime.fromtimestamp(due_s, UTC)
 
     async def sleeper(ctx: Context, number: int) -> int:
         await ctx.sleep_until(due)
@@ -44,7 +57,7 @@ def app_of(workload: str, due_s: float = 0.0) -> App:
     elif workload == "function":
         app.function(name=workload)(five_steps)
     else:
-        app.function(name=workload)(echo)
+        app.function(name=workload)(compute if workload == "cpu" else echo)
     return app
 
 
@@ -58,27 +71,48 @@ def counts(endpoints: str, partitions: int, function: str) -> tuple[int, ...]:
 
 
 def notify_of_completions(client: FloClient, port: int) -> None:
-    """Wraps a private method, as the API has no hook for the answer to a report."""
-    gateway = client.runs._gateway
-    write, notify = gateway.write, program.notifier(port)
+    _notify_through(type(client.runs._gateway), port)
 
-    async def complete(body: RunReport, slot: int) -> object:
-        answer = await write(body, slot)
+
+def _notify_through(gateways: type[Gateway], port: int) -> None:
+    """Wraps a private method, as the API has no hook for the answer to a report."""
+    write, notify = gateways.write, program.notifier(port)
+
+    async def complete(gateway: Gateway, body: RunReport, slot: int) -> object:
+        answer = await write(gateway, body, slot)
         notify(body.output.decode().strip('"'))
         return answer
 
-    def watched(body: Body, slot: int) -> Awaitable[object]:
+    def watched(self: Gateway, body: Body, slot: int) -> Awaitable[object]:
         if isinstance(body, RunReport) and body.next == Next.COMPLETE:
-            return complete(body, slot)
-        return write(body, slot)
+            return complete(self, body, slot)
+        return write(self, body, slot)
 
-    gateway.write = watched  # type: ignore[method-assign]
+    gateways.write = watched  # type: ignore[method-assign]
 
 
 async def _work(client: FloClient, given: program.Assignment) -> None:
-    if given.workload in ("job", "function"):
+    if given.workload != "call" and given.port:
         notify_of_completions(client, given.port)
     await serve(client, app_of(given.workload, float(given.tuning.get("due_s", 0))), given)
+
+
+def _become_flo_worker(given: program.Assignment) -> NoReturn:
+    options = [f"--{name}={given.tuning[name]}" for name in ("processes", "concurrency")]
+    command = [sys.executable, "-m", "flo", "--host", given.address, "-n", NAMESPACE, "worker"]
+    environment = {**os.environ, _ASSIGNMENT: json.dumps(given)}
+    os.execve(sys.executable, [*command, "bench.runs.flo_program:served", *options], environment)
+
+
+def _served_app(given: program.Assignment) -> App:
+    @asynccontextmanager
+    async def lifespan() -> AsyncGenerator[None]:
+        program.say_ready()
+        yield
+
+    if given.workload != "call":
+        _notify_through(Gateway, given.port)
+    return app_of(given.workload, app=App(lifespan=lifespan))
 
 
 async def serve(client: FloClient, app: App, given: program.Assignment) -> None:
@@ -129,4 +163,9 @@ async def _main(given: program.Assignment) -> None:
 
 
 if __name__ == "__main__":
-    uvloop.run(_main(program.assignment()))
+    assigned = program.assignment()
+    if assigned.role == "worker" and "processes" in assigned.tuning:
+        _become_flo_worker(assigned)
+    uvloop.run(_main(assigned))
+elif _ASSIGNMENT in os.environ:
+    served = _served_app(program.Assignment(*json.loads(os.environ[_ASSIGNMENT])))

@@ -139,9 +139,18 @@ def _require(name: str, advice: str) -> None:
 
 _CELERY = ("celery[redis]==5.7.0", "hiredis==3.5.0")
 _DBOS = ("dbos==3.9.0",)
+_SHARED = ("job", "function", "call")
+"""The workloads that other systems have too."""
 
 SYSTEMS = {
     "flo": System(
+        flo_program.__name__,
+        (),
+        _flo,
+        {"workers": (1, 1), "processes": (1, 1), "concurrency": (100, 100)},
+        ((), ("workers=2",)),
+    ),
+    "flo-library": System(
         flo_program.__name__,
         (),
         _flo,
@@ -167,6 +176,7 @@ SYSTEMS = {
                 "pool=threads concurrency=8",
             ),
         ),
+        _SHARED,
     ),
     "dbos": System(
         dbos_program.__name__,
@@ -184,6 +194,7 @@ SYSTEMS = {
             ("poll_s=0.003 result_poll_s=0.003", "poll_s=0.01"),
             ("workers=2", "workers=2 caller_threads=4 poll_s=0.05", "threads=16 caller_threads=4"),
         ),
+        _SHARED,
     ),
     "dbos-direct": System(
         dbos_program.__name__,
@@ -191,6 +202,7 @@ SYSTEMS = {
         _postgres,
         {"threads": (4, 16), "connections": (20, 20), "caller_threads": (1, 4)},
         ((), ("caller_threads=256", "threads=4 caller_threads=1")),
+        _SHARED,
     ),
 }
 SYSTEMS["celery-flo"] = SYSTEMS["celery"]._replace(serve=_flo_for_redis)

@@ -70,7 +70,7 @@ def _restate(place: Place) -> Generator[Backend]:
 _DBOS = runs.SYSTEMS["dbos"]._replace(module=dbos_program.__name__)
 
 SYSTEMS = {
-    "flo": runs.SYSTEMS["flo"]._replace(module=flo_program.__name__),
+    "flo": runs.SYSTEMS["flo-library"]._replace(module=flo_program.__name__),
     "dbos": _DBOS._replace(workloads=("event",)),
     "dbos-queues": _DBOS._replace(
         tuning=_DBOS.tuning

@@ -11,9 +11,10 @@ import os
 import select
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
+from threading import get_ident
 
 try:
     import fcntl
@@ -167,10 +168,45 @@ def resident_bytes(pid: int | None = None) -> int | None:
     return int(pages) * resource.getpagesize()
 
 
+def resident_or_peak_bytes() -> int | None:
+    """The memory of this process; on macOS its peak, and None on Windows."""
+    if IS_LINUX or not IS_POSIX:
+        return resident_bytes() if IS_LINUX else None
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+
+
 def after_fork(callback: Callable[[], None]) -> None:
     """Calls `callback` in every forked child, if the system can fork."""
     if hasattr(os, "register_at_fork"):
         os.register_at_fork(after_in_child=callback)
+
+
+def make_forks_plain(signals: Sequence[int]) -> None:
+    """Makes a child that is forked from a pool's thread behave as that of a plain program: the
+    signals end it, and at its exit it does not try to join the parent's threads."""
+    if not hasattr(os, "register_at_fork"):
+        return
+    from concurrent.futures import thread
+
+    masks: dict[int, set[int | signal.Signals]] = {}
+
+    def block() -> None:
+        # Python drops a signal that comes before the child has reset its handler.
+        masks[get_ident()] = signal.pthread_sigmask(signal.SIG_BLOCK, signals)
+
+    def unblock() -> None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, masks.pop(get_ident()))
+
+    def reset() -> None:
+        vars(thread)["_threads_queues"].clear()
+        signal.set_wakeup_fd(-1)
+        for each in signals:
+            if signal.getsignal(each) is handlers[each]:
+                signal.signal(each, signal.SIG_DFL)
+        unblock()
+
+    handlers = {each: signal.getsignal(each) for each in signals}
+    os.register_at_fork(before=block, after_in_parent=unblock, after_in_child=reset)
 
 
 def die_with_parent() -> None:

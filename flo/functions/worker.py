@@ -4,6 +4,7 @@ import json
 import secrets
 import socket
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from flo._validation.checks import within
 from flo._worker.base import BaseWorker, Shift
@@ -13,6 +14,9 @@ from flo.functions._store.arguments import labels_of, name_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.app import App
 from flo.wire.run_terms import WORKER_LABELS_MAX
+
+if TYPE_CHECKING:
+    from flo.functions._runtime.monitor import Monitor
 
 CONCURRENCY_MAX = 10_000
 
@@ -64,6 +68,8 @@ class FunctionWorker(BaseWorker):
         self._labels = labels_of(labels, WORKER_LABELS_MAX)
         self._metadata = json.dumps(dict(labels)).encode() if labels else None
         self._id = name_of("worker_id", worker_id)
+        self._monitor: Monitor | None = None
+        """Set in a process of `flo worker`."""
 
     @property
     def id(self) -> str:
@@ -103,4 +109,4 @@ class FunctionWorker(BaseWorker):
 
         host = Host(self._gateway, self._id, self._concurrency)
         host.state = self._state
-        return Crew(host, self._app, self._labels, self._metadata)
+        return Crew(host, self._app, self._labels, self._metadata, self._monitor)

@@ -14,7 +14,7 @@ from tests.bench.kit import rows_of
 
 def test_each_workload_completes_what_the_server_counts(tmp_path: Path) -> None:
     rows = rows_of(tmp_path, "runs --systems flo --outstanding 4 --seconds 0.1 --warmup 0")
-    assert [row["workload"] for row in rows] == ["job", "function", "call"]
+    assert [row["workload"] for row in rows] == ["job", "function", "call", "cpu"]
     for row in rows:
         assert row["completed"] >= 4
         assert 0 < row["p50_ms"] <= row["p99_ms"]

@@ -1,26 +1,40 @@
 """`flo worker`: serves the functions of an app, and lists and drains workers."""
 
-from typing import TYPE_CHECKING, Unpack
+from typing import TypedDict, Unpack
 
 import click
 
 from flo._util.display import escaped, relative
+from flo._util.system import IS_POSIX
 from flo.action_types import WorkerInfo
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.groups import Group
 from flo.cli.common.output import EXIT_OK
-from flo.cli.common.parameters import limit_option, number_option
+from flo.cli.common.parameters import duration_option, limit_option, number_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.config.values import ValueProblemError, bytes_of
 from flo.cli.runs.run_inputs import label_option
+from flo.cli.runs.worker_options import WorkerOptions
 from flo.client import FloClient
 from flo.functions._history.reasons import labels_of, read_workers
-from flo.functions.worker import CONCURRENCY_MAX
+from flo.functions.worker import CONCURRENCY_MAX, new_worker_id
 
-if TYPE_CHECKING:
-    from flo.cli.runs.worker_process import WorkerOptions
-
+_PROCESSES_MAX = 256
+_MEMORY_MIN, _MEMORY_MAX = 1 << 20, 1 << 44
 _COLOURS = {"active": "green", "draining": "yellow", "unhealthy": "red"}
+
+
+class _Given(TypedDict):
+    target: str
+    concurrency: int
+    labels: dict[str, object]
+    log_level: str
+    processes: int
+    max_runs: int | None
+    max_memory: int | None
+    grace: int | None
+    reload: bool
 
 
 class _WorkerGroup(Group):
@@ -43,14 +57,49 @@ def worker_group() -> None:
     """
 
 
+def _memory_limit(_ctx: click.Context, _param: click.Parameter, value: str | None) -> int | None:
+    if value is None:
+        return None
+    if not IS_POSIX:
+        raise click.BadParameter("it is not available on Windows: use --max-runs")
+    try:
+        limit = bytes_of(value)
+    except (ValueProblemError, OverflowError):
+        limit = 0
+    if not _MEMORY_MIN <= limit <= _MEMORY_MAX:
+        raise click.BadParameter(f"{value!r} is no size from 1MiB to 16384GiB: write it as 512MiB")
+    return limit
+
+
 @worker_group.command("start")
 @click.argument("target", metavar="MODULE:APP")
 @number_option(
     "--concurrency",
     "N",
-    "Maximum number of concurrent runs. [10]",
+    "Maximum number of concurrent runs in each process. [10]",
     most=CONCURRENCY_MAX,
     default=10,
+)
+@number_option(
+    "--processes", "N", "Number of processes that run the app. [1]", most=_PROCESSES_MAX, default=1
+)
+@number_option("--max-runs", "N", "Replace a process after this many runs. [no limit]")
+@click.option(
+    "--max-memory",
+    metavar="SIZE",
+    callback=_memory_limit,
+    help="Replace a process whose resident memory exceeds this, as 512MiB. [no limit]",
+)
+@duration_option(
+    "--grace",
+    "Seconds that begun work gets at a stop; other workers then repeat it. [no limit]",
+    metavar="S",
+    least=0,
+)
+@click.option(
+    "--reload",
+    is_flag=True,
+    help="Replace the processes when a Python file below the current directory changes.",
 )
 @label_option("Also take runs that ask for this label.")
 @click.option(
@@ -64,13 +113,12 @@ def worker_group() -> None:
 )
 @global_options
 @pass_settings
-def start(
-    settings: Settings, target: str, log_level: str, **options: Unpack["WorkerOptions"]
-) -> None:
+def start(settings: Settings, worker_id: str | None, **given: Unpack[_Given]) -> None:
     """Serve the functions of a flo.App until SIGTERM or Ctrl-C.
 
-    MODULE is imported from the current directory or Python's path. The worker waits for a cluster
-    that is not up. At a signal it finishes the jobs and steps that have begun.
+    MODULE is imported from the current directory or Python's path. The app runs in child processes,
+    which the worker replaces when they crash or hang. The worker waits for a cluster that is not
+    up. At a signal it finishes the jobs and steps that have begun.
 
     \b
     JSON: {"at_ms", "level", "logger", "message", "traceback"} on stderr for each line of the log
@@ -79,9 +127,10 @@ def start(
     Example: flo worker start shop:app --concurrency 100 --label gpu=true
     """
     # Imported late: the other commands do not need it.
-    from flo.cli.runs.worker_process import serve
+    from flo.cli.runs.worker_supervisor import supervise
 
-    raise SystemExit(serve(settings, target, log_level, options))
+    options = WorkerOptions(worker_id=new_worker_id() if worker_id is None else worker_id, **given)
+    raise SystemExit(supervise(settings, options))
 
 
 @worker_group.command("check")

@@ -1,22 +1,34 @@
-"""The process of `flo worker MODULE:APP`: its log, its event loop and its signals."""
+"""One process of `flo worker MODULE:APP`: it imports the app, and runs its functions."""
 
 import asyncio
-import io
+import atexit
 import json
 import logging
+import os
 import signal
 import sys
+import threading
+import time
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TypedDict
+from typing import NoReturn
 
-from flo._util.display import EscapingFormatter
-from flo._util.signals import listening, watching
 from flo._util.stdio import ignore_write_errors
-from flo._util.system import new_event_loop
+from flo._util.system import (
+    IS_POSIX,
+    die_with_parent,
+    make_forks_plain,
+    new_event_loop,
+    use_utf8_output,
+)
 from flo.cli.common import output
 from flo.cli.common.connecting import access_hint
 from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_app import load_app
+from flo.cli.runs.worker_log import open_log
+from flo.cli.runs.worker_monitor import ProcessMonitor
+from flo.cli.runs.worker_options import WorkerOptions, take_assignment
+from flo.cli.runs.worker_state import PASSED_SIGNALS, Cause, Field, SharedState
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.functions._editions import NEWEST
@@ -24,6 +36,10 @@ from flo.functions.app import App
 
 _CONNECT_EVERY_S = 0.5
 _TRIES_PER_WARNING = 60
+_LOOK_EVERY_S = 0.25
+_LOOKS_TO_FREEZE = 8
+_LOOKS_TO_EXIT = 40
+_STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _OF_EDITION = (
     "the app %r has edition %d; App(edition=%d) selects rules and defaults that are safe through"
     " deploys and outages"
@@ -32,67 +48,117 @@ _OF_EDITION = (
 _logger = logging.getLogger("flo.worker")
 
 
-class WorkerOptions(TypedDict):
-    """The arguments of `client.new_worker`."""
-
-    concurrency: int
-    labels: dict[str, object]
-    worker_id: str | None
-
-
-def serve(settings: Settings, target: str, log_level: str, options: WorkerOptions) -> int:
-    """Works until a signal or a drain, and returns the exit code."""
+def main() -> int:
+    """Works until a signal or an order, and returns the exit code."""
+    die_with_parent()
+    if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+    use_utf8_output()
+    ignore_write_errors(sys.stderr)
+    settings, options, address, supervisor = take_assignment()
+    state = SharedState.open(address)
+    threading.Thread(target=_follow, args=(state, supervisor), daemon=True).start()
     try:
-        app = load_app(target)
-        _open_log(settings, log_level)
-        if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
-            # After a KeyboardInterrupt, Python would wait for the threads of functions.
-            signal.signal(signal.SIGINT, signal.SIG_DFL)
+        app = load_app(options.target)
+        open_log(settings.output_format, options.log_level)
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
-            runner.run(_serve(settings, app, options))
+            monitor = runner.run(_serve(settings, app, options, state))
+            ignore_write_errors(sys.stdout)
+            if monitor.is_stopped:
+                _logger.info("stopped")
+            if monitor.has_timed_out:
+                _exit_without_threads()
     except FloError as error:
+        state.fields[Field.HAS_FAILED] = True
         output.print_error(error, settings.output_format, hint=access_hint(settings, error))
         return output.exit_code(error)
     finally:
         # Not earlier: a function learns that its own `print` has failed.
         ignore_write_errors(sys.stdout)
-    _logger.info("stopped")
     return output.EXIT_OK
 
 
-async def _serve(settings: Settings, app: App, options: WorkerOptions) -> None:
+def _follow(state: SharedState, supervisor: int) -> NoReturn:
+    """Ends this process when the supervisor has ended, and freezes it while that is frozen."""
+    fields, seen, silent = state.fields, 0, 0
+    while True:
+        time.sleep(_LOOK_EVERY_S)
+        pulse = fields[Field.SUPERVISOR_PULSE]
+        seen, silent = pulse, (silent + 1 if pulse == seen else 0)
+        # On Windows a process keeps the id of its parent, which may be a mere launcher.
+        if os.getppid() != supervisor if IS_POSIX else silent >= _LOOKS_TO_EXIT:
+            os._exit(output.EXIT_FAILED)
+        if IS_POSIX and silent >= _LOOKS_TO_FREEZE:
+            fields[Field.IS_FROZEN] = True
+            signal.raise_signal(signal.SIGSTOP)  # Unlike `kill`, it stops this thread first.
+            fields[Field.IS_FROZEN] = silent = 0
+
+
+def _exit_without_threads() -> NoReturn:
+    """Python would wait for the threads of timed-out code."""
+    atexit._run_exitfuncs()
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(OSError, ValueError, AttributeError):
+            stream.flush()
+    os._exit(output.EXIT_OK)
+
+
+async def _serve(
+    settings: Settings, app: App, options: WorkerOptions, state: SharedState
+) -> ProcessMonitor:
     client = settings.client()
-    worker = client.new_worker(app, **options)
-    loop = asyncio.get_running_loop()
-    connecting = loop.create_task(_connect(client))
+    worker = client.new_worker(
+        app, concurrency=options.concurrency, labels=options.labels, worker_id=options.worker_id
+    )
+    connecting = asyncio.create_task(_connect(client))
 
     def stop() -> None:
-        _logger.info("stopping after the work that has begun; a second signal ends it at once")
         connecting.cancel()
         worker.stop()
 
-    def stop_soon() -> None:
-        loop.call_soon_threadsafe(stop)
-
-    with listening(stop_soon), watching(signal.SIGTERM, signal.SIGINT):
-        try:
-            with suppress(asyncio.CancelledError):
-                await connecting
+    monitor = worker._monitor = ProcessMonitor(state, options, app, stop)
+    _handle_signals(lambda: monitor.leave(Cause.SIGNAL))
+    handled = [each for each in PASSED_SIGNALS if callable(signal.getsignal(each))]
+    state.fields[Field.SIGNALS] = sum(1 << each for each in handled)
+    state.fields[Field.IS_LOADED] = True
+    monitoring = asyncio.create_task(monitor.run())
+    try:
+        with suppress(asyncio.CancelledError):
+            await connecting
+            if state.fields[Field.IS_FIRST]:
                 _logger.info("worker %s serves %s", worker.id, _summary(settings, app, options))
                 if app.edition < NEWEST:
                     _logger.info(_OF_EDITION, app.name, app.edition, NEWEST)
-            await worker.start()
-        finally:
-            await client.close()
+        await worker.start()
+    finally:
+        await client.close()
+        monitoring.cancel()
+    return monitor
+
+
+def _handle_signals(stop: Callable[[], None]) -> None:
+    """A signal to the whole process group also comes through the supervisor, so only the supervisor
+    can tell a second one. What the app handles itself is left alone."""
+    loop = asyncio.get_running_loop()
+
+    def stop_soon(*_: object) -> None:
+        if not loop.is_closed():
+            loop.call_soon_threadsafe(stop)
+
+    ours = [each for each in _STOP_SIGNALS if signal.getsignal(each) == signal.SIG_DFL]
+    for each in ours:
+        signal.signal(each, stop_soon)
+    make_forks_plain(ours)
 
 
 def _summary(settings: Settings, app: App, options: WorkerOptions) -> str:
     served = [(name, each.version) for name, each in app.functions.items()]
     served += [(f"projection {name}", each.version) for name, each in app.projections.items()]
     names = ", ".join(f"{name} (version {version})" for name, version in served)
-    labels = f", labels {json.dumps(options['labels'])}" if options["labels"] else ""
+    labels = f", labels {json.dumps(options.labels)}" if options.labels else ""
     place = f"namespace {settings.namespace} at {settings.host}"
-    return f"{names}; {place}, concurrency {options['concurrency']}{labels}"
+    each = f" in each of {options.processes} processes" if options.processes > 1 else ""
+    return f"{names}; {place}, concurrency {options.concurrency}{each}{labels}"
 
 
 async def _connect(client: FloClient) -> None:
@@ -111,29 +177,5 @@ async def _connect(client: FloClient) -> None:
         await asyncio.sleep(_CONNECT_EVERY_S)
 
 
-def _open_log(settings: Settings, level: str) -> None:
-    """Leaves the log alone if the app's module has configured it."""
-    handler = logging.StreamHandler()
-    text = EscapingFormatter("%(asctime)s %(levelname)s %(name)s: %(message)s")
-    handler.setFormatter(_Json() if settings.output_format == "json" else text)
-    logging.basicConfig(level=level.upper(), handlers=[handler])
-    if level == "info" and handler in logging.root.handlers:
-        # At this level the client tells of every try to connect.
-        logging.getLogger("flo").setLevel(logging.WARNING)
-        _logger.setLevel(logging.INFO)
-    if isinstance(sys.stdout, io.TextIOWrapper):
-        # What functions print reaches a pipe in step with the log.
-        with suppress(OSError):  # It flushes what the app's module has printed.
-            sys.stdout.reconfigure(line_buffering=True)
-
-
-class _Json(logging.Formatter):
-    def format(self, record: logging.LogRecord) -> str:
-        fields = {
-            "at_ms": int(record.created * 1000),
-            "level": record.levelname.lower(),
-            "logger": record.name,
-            "message": record.getMessage(),
-            "traceback": self.formatException(record.exc_info) if record.exc_info else None,
-        }
-        return json.dumps(fields)
+if __name__ == "__main__":
+    sys.exit(main())

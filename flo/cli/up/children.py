@@ -5,16 +5,14 @@ import json
 import os
 import re
 import shlex
-import signal
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from flo.cli.common.processes import describe_exit, module_command
 from flo.cli.node import STOP_TIMEOUT_S
 from flo.cli.up.ports import HOST, IRONFLOW_PORT_DISTANCE, PEER_PORT_DISTANCE, is_free
 
-_SOURCES = Path(__file__).parents[3]
 _READY_LINE = b"flo node ready"
 _PREFIX = re.compile(r"flo node: |\d{4}-\S+Z [A-Z]+ ")
 """What a node writes before a message: its name, or time and level."""
@@ -23,10 +21,7 @@ _LOG_END_BYTES = 4096
 
 def node_program() -> tuple[str, ...]:
     """The command that starts a node with this program's own modules."""
-    # Without -P, folders `flo` and `cluster` in the current directory would be its modules. They
-    # are the right ones only in a checkout that is not installed.
-    safe_path = () if Path().samefile(_SOURCES) else ("-P",)
-    return (sys.executable, *safe_path, "-m", "flo.cli", "node", "--exit-with-parent")
+    return (*module_command("flo.cli"), "node", "--exit-with-parent")
 
 
 class Child:
@@ -126,11 +121,9 @@ class Child:
     def obituary(self) -> str:
         """Describes how the node ended, with the last line of its output."""
         code = self._started().returncode
-        if code is not None and code < 0:
-            name = signal.Signals(-code).name
-            return f"node {self.node_id} was killed by {name} (see {self.log})"
-        last = self._last_words()
-        return f"node {self.node_id} ended with exit code {code}: {last} (see {self.log})"
+        assert code is not None, "the node has ended"
+        last = "" if code < 0 else f": {self._last_words()}"
+        return f"node {self.node_id} {describe_exit(code)}{last} (see {self.log})"
 
     def _last_words(self) -> str:
         with self.log.open("rb") as log:

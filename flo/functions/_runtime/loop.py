@@ -14,6 +14,7 @@ from flo.exceptions import FloError
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.blocked import BlockedLines
 from flo.functions._runtime.host import Host
+from flo.functions._runtime.monitor import Monitor
 from flo.functions._runtime.ownership import Ownership
 from flo.functions._runtime.presence import Presence
 from flo.functions._runtime.projection_runner import Runner
@@ -55,8 +56,14 @@ class Crew:
     """One run of a worker."""
 
     def __init__(
-        self, host: Host, app: App, labels: tuple[bytes, ...], metadata: bytes | None
+        self,
+        host: Host,
+        app: App,
+        labels: tuple[bytes, ...],
+        metadata: bytes | None,
+        monitor: Monitor | None = None,
     ) -> None:
+        self._monitor = monitor
         self._host = host
         self._gateway = host.gateway
         self._labels = labels
@@ -75,6 +82,8 @@ class Crew:
 
     async def run(self) -> FloError | None:
         """Returns after `stop`, when its tasks have ended. Raises a permanent error."""
+        if self._monitor is not None:
+            self._monitor.attach(self._host)
         self._spawn(self._takers, self._open())
         try:
             await self._stopped.wait()
@@ -154,7 +163,9 @@ class Crew:
     async def _stay_listed(self, announcing: Sequence[asyncio.Task[None]]) -> None:
         if announcing:
             await asyncio.wait(announcing, timeout=_LISTED_WITHIN_S)
-        if self._failure is None:
+        if self._failure is None and self._monitor is not None:
+            await self._monitor.stay_listed(self._presence)
+        elif self._failure is None:
             await self._presence.keep(self.stop)
 
     async def _keep_defined(
@@ -201,12 +212,16 @@ class Crew:
         working = self._loop.create_task(self._serve(leases, attempt, batch))
         self._working[working] = attempt
         leases.hold(task, attempt, working)
+        if self._monitor is not None:
+            self._monitor.hold(attempt)
         working.add_done_callback(partial(self._forget, leases, attempt))
         return working
 
     def _forget(self, leases: LeaseKeeper, attempt: Attempt, working: asyncio.Task[None]) -> None:
         del self._working[working]
         leases.forget(attempt.task)
+        if self._monitor is not None:
+            self._monitor.forget(attempt)
         attempt.seat.leave()
 
     async def _serve(self, leases: LeaseKeeper, attempt: Attempt, batch: Batch | None) -> None:
@@ -220,6 +235,8 @@ class Crew:
             if batch and not attempt.seat.is_taken:
                 batch.on_no_seat(attempt.task)
         if attempt.seat.is_taken and not self._host.stopping:
+            if self._monitor is not None:
+                self._monitor.begin(attempt)
             await attempt.run()
         else:
             await _give_back(leases, attempt)
@@ -241,6 +258,7 @@ class Crew:
                 async with asyncio.timeout(LEAVE_S):
                     for keeper, leases in left.items():
                         await keeper.release(leases)
-                    await self._presence.leave()
+                    if self._monitor is None:
+                        await self._presence.leave()
         finally:
             self._host.close()

@@ -10,6 +10,7 @@ from typing import Any
 from flo.exceptions import FloError, NotFoundError
 from flo.functions._history.conversions import function_of
 from flo.functions._runtime.host import Host
+from flo.functions._store.gateway import Gateway
 from flo.functions.app import App
 from flo.functions.run_types import FunctionInfo
 from flo.wire.messages import worker as wire
@@ -25,22 +26,23 @@ _NAMES_MAX = 256
 _logger = logging.getLogger("flo.worker")
 
 
-class Presence:
-    """The work goes on whatever fails here."""
+class Listing:
+    """An entry in the list of workers. The work goes on whatever fails here."""
 
-    def __init__(self, host: Host, app: App, metadata: bytes | None) -> None:
-        self._host = host
-        self._app = app
-        self._who = host.gateway.namespace, host.worker
+    def __init__(
+        self,
+        gateway: Gateway,
+        registration: wire.WorkerRegister,
+        load: Callable[[], int],
+        is_stopping: Callable[[], bool],
+    ) -> None:
+        self._gateway = gateway
+        self._who = registration.namespace, registration.worker
+        self._load = load
+        self._is_stopping = is_stopping
+        self.registration = registration
         self.listed = asyncio.Event()
         """Set once the first registration has an answer."""
-        functions = list(app.functions.values())[:_NAMES_MAX]
-        served = tuple(wire.WorkerProcess(each._encoded_name, _OF_ACTIONS) for each in functions)
-        metadata = with_app(metadata, app.name, [each.version for each in functions])
-        machine = socket.gethostname().encode()
-        self._registration = wire.WorkerRegister(
-            *self._who, _OF_ACTIONS, host.concurrency, served, metadata, machine
-        )
 
     async def keep(self, drain: Callable[[], None]) -> None:
         """Runs until it is cancelled."""
@@ -48,7 +50,7 @@ class Presence:
         while True:
             try:
                 if not (is_known and await self._beat(drain)):
-                    await self._send(self._registration)
+                    await self._send(self.registration)
                     is_known = True
             except FloError as error:
                 if not is_cut_off:
@@ -63,6 +65,39 @@ class Presence:
 
     async def leave(self) -> None:
         await self._send(wire.WorkerDeregister(*self._who))
+
+    async def _beat(self, drain: Callable[[], None]) -> bool:
+        """Returns whether the cluster still knows the worker."""
+        try:
+            answer = await self._send(wire.WorkerHeartbeat(*self._who, self._load()))
+        except NotFoundError:
+            return False
+        if answer.state == _DRAINING and not self._is_stopping():
+            _logger.info("the worker is drained: it finishes what it has begun, and stops")
+            drain()
+        return True
+
+    def _send(self, body: wire.WorkerBody) -> Awaitable[Any]:
+        return self._gateway.ask(body, self._gateway.home(self.registration.worker))
+
+
+class Presence(Listing):
+    """The listing of a worker that runs in this process."""
+
+    def __init__(self, host: Host, app: App, metadata: bytes | None) -> None:
+        self._host = host
+        self._app = app
+        functions = list(app.functions.values())[:_NAMES_MAX]
+        served = tuple(wire.WorkerProcess(each._encoded_name, _OF_ACTIONS) for each in functions)
+        metadata = with_app(metadata, app.name, [each.version for each in functions])
+        machine = socket.gethostname().encode()
+        who = host.gateway.namespace, host.worker
+        super().__init__(
+            host.gateway,
+            wire.WorkerRegister(*who, _OF_ACTIONS, host.concurrency, served, metadata, machine),
+            lambda: min(host.claimed, host.concurrency),
+            lambda: host.stopping,
+        )
 
     async def warn(self) -> None:
         """Runs until it is cancelled, and says each thing once."""
@@ -87,19 +122,3 @@ class Presence:
                 f" version {own.version}"
             )
         return None
-
-    async def _beat(self, drain: Callable[[], None]) -> bool:
-        """Returns whether the cluster still knows the worker."""
-        load = min(self._host.claimed, self._host.concurrency)
-        try:
-            answer = await self._send(wire.WorkerHeartbeat(*self._who, load))
-        except NotFoundError:
-            return False
-        if answer.state == _DRAINING and not self._host.stopping:
-            _logger.info("the worker is drained: it finishes what it has begun, and stops")
-            drain()
-        return True
-
-    def _send(self, body: wire.WorkerBody) -> Awaitable[Any]:
-        gateway = self._host.gateway
-        return gateway.ask(body, gateway.home(self._host.worker))

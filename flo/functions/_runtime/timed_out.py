@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
@@ -47,6 +47,9 @@ class TimedOutCalls:
     def __len__(self) -> int:
         return len(self._calls)
 
+    def __iter__(self) -> Iterator[Pending]:
+        return iter(self._calls)
+
     def add(self, calls: Collection[Pending]) -> bool:
         """Returns whether one of them is new, and still runs."""
         new = [call for call in calls if not call.done() and call not in self._calls]
@@ -77,9 +80,19 @@ class Timeouts:
         return bool(self._calls)
 
     @property
+    def goes_on(self) -> bool:
+        """Whether timed-out code of the task still runs."""
+        return not all(call.done() for call in self._calls)
+
+    @property
+    def scope(self) -> bytes:
+        """The prefix of its markers; empty if it makes none."""
+        return b"" if self._rules is None else markers.scope_of(self._task, self._rules)
+
+    @property
     def forbids_work(self) -> bool:
         """Whether the task must begin nothing new, as its timed-out code still runs."""
-        return bool(self._marked) and not all(call.done() for call in self._calls)
+        return bool(self._marked) and self.goes_on
 
     def may_be_marked(self, *, has_timeout: bool, steps: Sequence[Step] | None = None) -> bool:
         """Whether `is_marked` is worth its request. A job has no `steps`."""

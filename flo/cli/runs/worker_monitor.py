@@ -1,0 +1,130 @@
+"""Keeps the supervisor informed from inside a process of `flo worker`, and obeys its orders."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from math import inf
+from time import monotonic
+
+from flo._util.system import resident_or_peak_bytes
+from flo.cli.runs.worker_options import WorkerOptions
+from flo.cli.runs.worker_state import (
+    OVERDUE_AFTER_S,
+    TICK_S,
+    Cause,
+    Field,
+    Order,
+    Profile,
+    SharedState,
+)
+from flo.functions._runtime.attempt import Attempt
+from flo.functions._runtime.host import Host
+from flo.functions._runtime.presence import Presence
+from flo.functions._runtime.timed_out import GRACE_S, Timeouts
+from flo.functions.app import App
+
+_logger = logging.getLogger("flo.worker")
+
+
+class ProcessMonitor:
+    """A task costs it two writes to the shared memory, and no message."""
+
+    def __init__(
+        self, state: SharedState, options: WorkerOptions, app: App, stop: Callable[[], None]
+    ) -> None:
+        self._state = state
+        self._options = options
+        self._app = app
+        self._stop = stop
+        self._host: Host | None = None
+        self._rows: dict[Attempt, tuple[int, float]] = {}
+        """The place in the table, and the end of the timeout."""
+        self._outliving: dict[Timeouts, int] = {}
+        """The rows of timed-out code whose task has ended."""
+        self._hung_since: dict[object, float] = {}
+        self._has_timed_out = False
+        self._runs_left = options.max_runs or inf
+        self._has_served = False
+        self._is_leaving = False
+        self.is_stopped = False
+        """By a signal or the supervisor, and not to be replaced by a fresh process."""
+
+    @property
+    def has_timed_out(self) -> bool:
+        """Whether timed-out code may run, also in a thread that the code has started itself."""
+        return self._has_timed_out or bool(self._hung_since or self._rows)
+
+    def attach(self, host: Host) -> None:
+        self._host = host
+
+    def hold(self, attempt: Attempt) -> None:
+        now, scope, overdue_at = monotonic(), b"", inf
+        if timeout_ms := attempt._function._settings.task_ms:
+            scope, overdue_at = attempt.timeouts.scope, now + timeout_ms / 1000
+        self._rows[attempt] = self._state.add(attempt.task, now, scope, overdue_at), overdue_at
+
+    def begin(self, attempt: Attempt) -> None:
+        self._runs_left -= 1
+        # A stopping worker begins no step, so a durable function would never advance.
+        if self._runs_left <= 0 and not attempt._function._has_context:
+            self.leave(Cause.RUNS)
+
+    def forget(self, attempt: Attempt) -> None:
+        self._state.remove(self._rows.pop(attempt)[0])
+        self._has_served = True
+        if (timeouts := attempt.timeouts).has_expired:
+            self._has_timed_out, now = True, monotonic()
+            if timeouts.goes_on:
+                self._outliving[timeouts] = self._state.add(attempt.task, now, timeouts.scope, now)
+        if self._runs_left <= 0:
+            self.leave(Cause.RUNS)
+
+    async def stay_listed(self, presence: Presence) -> None:
+        assert self._host is not None, "the worker has started"
+        options, functions = self._options, self._app.functions.values()
+        concurrency = options.concurrency * options.processes
+        registration = presence.registration._replace(max_concurrency=concurrency)
+        partitions = {it for each in functions for it in self._host.gateway.partitions_of(each)}
+        names = tuple(each._encoded_name for each in functions)
+        self._state.publish(Profile(registration, names, tuple(sorted(partitions))))
+        while not self._state.fields[Field.IS_LISTED]:  # noqa: ASYNC110
+            await asyncio.sleep(TICK_S / 4)
+        presence.listed.set()
+
+    def leave(self, cause: Cause) -> None:
+        """Takes nothing more, and ends after the work that has begun."""
+        if cause is Cause.SIGNAL and not self.is_stopped:
+            self.is_stopped = True
+            _logger.info("stopping after the work that has begun; a second signal ends it at once")
+        if not self._is_leaving:
+            self._is_leaving = True
+            self._state.fields[Field.LEAVES] = cause
+            self._stop()
+
+    async def run(self) -> None:
+        """Until it is cancelled."""
+        fields, most = self._state.fields, self._options.max_memory
+        while True:
+            fields[Field.PULSE] += 1
+            if (host := self._host) is not None:
+                fields[Field.LOAD] = min(host.claimed, host.concurrency)
+                self._follow_timeouts(host)
+            if order := fields[Field.ORDER]:
+                self.is_stopped |= order == Order.DRAIN
+                self.leave(Cause.SIGNAL if order == Order.STOP else Cause.ORDER)
+            # A limit below the app's own size must not keep it from working.
+            if most and self._has_served and (resident_or_peak_bytes() or 0) > most:
+                self.leave(Cause.MEMORY)
+            await asyncio.sleep(TICK_S)
+
+    def _follow_timeouts(self, host: Host) -> None:
+        now = monotonic()
+        for timeouts in [each for each in self._outliving if not each.goes_on]:
+            self._state.remove(self._outliving.pop(timeouts))
+        self._hung_since = {each: self._hung_since.get(each, now) for each in host.timed_out}
+        if now - min(self._hung_since.values(), default=now) >= OVERDUE_AFTER_S - GRACE_S:
+            self.leave(Cause.TIMEOUT)
+        # A task that is past its timeout only because the cluster is slow does not hang.
+        for attempt, (at, overdue_at) in self._rows.items():
+            if overdue_at <= now and attempt.is_reporting:
+                self._state.excuse(at)
