@@ -36,6 +36,8 @@ ELSEWHERE: tuple[tuple[str | None, str, str], ...] = (
         "tests/ironflow/test_first_program.py",
     ),
     ("examples/README.md", r"", "tests/integration/test_examples.py"),
+    ("examples/django_shop/README.md", r"", "tests/integration/test_example_shops.py"),
+    ("examples/fastapi_shop/README.md", r"", "tests/integration/test_example_shops.py"),
     ("examples/webapp/README.md", r"", "tests/integration/test_example_webapp.py"),
 )
 

@@ -32,7 +32,7 @@ EXTENDED_ONLY = {
     "access": "engine_process every_route findings ironflow_keys peers_mixed",
     "client_port": "browser hostile one_port",
     "integration/engine": "process",
-    "integration/functions": "kills",
+    "integration/functions": "django kills",
     "integration/jobs": "web",
     "integration/push": "poster",
     "unit": "monitoring_files version",

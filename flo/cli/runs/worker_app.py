@@ -3,11 +3,13 @@
 import os
 import sys
 import traceback
+from functools import partial
 from pathlib import Path
 from types import ModuleType
 
 from flo._util.display import escaped
 from flo.cli.common.terminal import echo_unescaped
+from flo.cli.runs.worker_django import import_with_django
 from flo.exceptions import ValidationError
 from flo.functions.app import App
 
@@ -37,7 +39,7 @@ def _import(name: str) -> ModuleType:
     sys.path.insert(0, os.fspath(Path.cwd()))
     try:
         # Unlike `import_module`, this leaves the frames of importlib out of a traceback.
-        __import__(name)
+        import_with_django(partial(__import__, name))
     except SystemExit as error:
         raise ValidationError(
             f"{name} exits with {error.code!r} when it is imported: put its main program under"
@@ -49,7 +51,9 @@ def _import(name: str) -> ModuleType:
                 f"there is no module {name!r} in {Path.cwd()} or on Python's path: start the worker"
                 " in the directory that has it, or set PYTHONPATH"
             ) from None
-        frames = error.__traceback__.tb_next if error.__traceback__ else None
+        frames = error.__traceback__
+        while frames and frames.tb_frame.f_globals.get("__package__") == __package__:
+            frames = frames.tb_next
         lines = traceback.format_exception(type(error), error, frames)
         echo_unescaped(escaped("".join(lines), keep="\n\t"), err=True, nl=False)
         raise ValidationError(f"the import of {name} failed: {error!r}") from None

@@ -4,9 +4,10 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from inspect import isawaitable
-from typing import Any
+from typing import Any, cast
 
 from flo.exceptions import ValidationError
+from flo.functions._runtime import django_connections
 from flo.functions._runtime.scope import running
 from flo.functions.current import Call, CurrentRun, Middleware
 
@@ -18,11 +19,21 @@ def with_middleware(work: Callable[[], Any], *, is_async: bool) -> Callable[[], 
         return work
     scope = found.scope
     chain = scope.function._middleware
+    if django_connections.is_configured():
+        chain = (django_connections.recycling, *chain)
     if not chain:
         return work
     run = CurrentRun(found)
     call = Call("job", run.function, run) if found.step is None else Call("step", found.step, run)
     return partial(_awaiting if is_async else _blocking, tuple(chain), call, work)
+
+
+def with_connections(work: Callable[[], Any], *, is_async: bool) -> Callable[[], Any]:
+    """For code that has no run, and so no middleware but that for Django."""
+    if not django_connections.is_configured():
+        return work
+    chain, no_call = (django_connections.recycling,), cast(Call, None)
+    return partial(_awaiting if is_async else _blocking, chain, no_call, work)
 
 
 async def _awaiting(chain: Sequence[Middleware], call: Call, work: Callable[[], Any]) -> object:

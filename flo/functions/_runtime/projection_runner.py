@@ -13,6 +13,7 @@ from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import ConflictError, FloError
 from flo.functions._runtime.host import Host
+from flo.functions._runtime.middleware import with_connections
 from flo.functions._runtime.projection_fold import Fold, StuckError
 from flo.functions._sourcing import projection_leases as leases
 from flo.functions._sourcing.projection_feed import Feed, Item
@@ -159,8 +160,9 @@ class Runner:
             # The first one may have failed before.
             call = partial(projection._code, item.event if done else item.anew())
             try:
+                work = with_connections(call, is_async=projection._is_async)
                 with Tracing(is_on=True):
-                    await (call() if projection._is_async else self._host.run_blocking(call))
+                    await (work() if projection._is_async else self._host.run_blocking(work))
             except FAILURES as error:
                 if is_interruption(error):
                     raise

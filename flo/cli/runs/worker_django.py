@@ -1,0 +1,41 @@
+"""Sets Django up for `flo worker`, if the program names its settings."""
+
+import os
+import sys
+from collections.abc import Callable
+from importlib.util import find_spec
+
+SETTINGS_VARIABLE = "DJANGO_SETTINGS_MODULE"
+
+
+def import_with_django(import_app: Callable[[], object]) -> None:
+    """The app's module comes first: it may prepare the settings, or set Django up itself."""
+    try:
+        import_app()
+    except Exception as error:
+        exceptions = sys.modules.get("django.core.exceptions")
+        needs_setup = exceptions is not None and isinstance(error, exceptions.AppRegistryNotReady)
+        if not (needs_setup and _is_pending()):
+            raise
+        is_imported = False
+    else:
+        is_imported = True
+    if not _is_pending():
+        return
+    import django
+    from django.utils.module_loading import autodiscover_modules
+
+    django.setup()
+    if not is_imported:
+        import_app()
+    autodiscover_modules("tasks")
+
+
+def _is_pending() -> bool:
+    """Whether Django has settings, and is not set up."""
+    conf, apps = sys.modules.get("django.conf"), sys.modules.get("django.apps")
+    if apps is not None and apps.apps.ready:
+        return False
+    if conf is not None and conf.settings.configured:
+        return True
+    return bool(os.environ.get(SETTINGS_VARIABLE)) and find_spec("django") is not None
