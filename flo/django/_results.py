@@ -115,5 +115,5 @@ def _class_named(error: str) -> type[BaseException]:
             return kind
         if kind.__name__ == name:
             found.add(kind)
-    kind = found.pop() if len(found) == 1 else Exception
-    return kind if kind.__qualname__ == name else Exception
+    only = found.pop() if len(found) == 1 else Exception
+    return only if only.__qualname__ == name else Exception
