@@ -56,7 +56,7 @@ async def test_from_the_first_key_to_its_removal(tmp_path):
         assert "--secret-file" in made.stderr
         assert "Give it with FLO_KEY" in (await flo("kv get a", 3)).stderr
         assert "No node answered" not in (await flo("doctor", 3)).stderr
-        assert "revoked" in (await flo("kv get a --key flo_wrong", 3)).stderr
+        assert "withdrawn" in (await flo("kv get a --key flo_wrong", 3)).stderr
         await flo("kv set a 1 -n shop", FLO_KEY=key)
         await flo("kv set a 1 -n other --secret-file secret")
         assert "--namespace" in (await flo("kv get a", 3, FLO_KEY=key)).stderr

@@ -140,7 +140,7 @@ async def test_a_write_that_was_cut_off_stays_unknown_and_nothing_hammers(key):
             assert refused.value.outcome == "unknown"
             before = node.connections_total
             for _ in range(50):
-                with pytest.raises(UnauthorizedError, match="revoked") as refused:
+                with pytest.raises(UnauthorizedError, match="withdrawn") as refused:
                     await client.kv.put("k", b"v")
                 assert refused.value.outcome == "not_applied"
             with pytest.raises(UnauthorizedError):

@@ -218,7 +218,7 @@ async def test_redis_py_sends_its_key_and_sees_it_withdrawn(nodes, protocol):
         await nodes.remove_key(f"app-{protocol}")
         with pytest.raises(redis.ConnectionError):  # It may find its connection closed.
             await client.incr("r")
-        with pytest.raises(redis.AuthenticationError, match="revoked"):
+        with pytest.raises(redis.AuthenticationError, match="withdrawn"):
             await client.incr("r")
     async with connect(nodes, "read", 3) as send:
         assert await send("GET r") == [b"2"]
