@@ -84,7 +84,7 @@ LEVELS: tuple[Level, ...] = (
     ),
     Level(
         16,
-        "0.13.0",
+        "0.14.0",
         "Runs keep their idempotency key, headers and scheduled time; a deferred LEAVE spares the"
         " call of a run that has continued as new.",
     ),
