@@ -8,7 +8,7 @@ import asyncio
 import json
 import logging
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -103,12 +103,22 @@ class _Search:
                     _logger.warning("failed runs of %r are not searched now: %s", name, error)
             await asyncio.sleep(LOOK_S)
 
+    async def prepare(self) -> None:
+        """Failures count from the first position on, so it must precede the first task."""
+        untraced.set(True)
+        with suppress(FloError):  # `keep` tries again.
+            if await system_keys.get(self._gateway, self._home, self._key) is None:
+                await self._store_first()
+
+    async def _store_first(self) -> None:
+        first_ms = 1 + max([each.ended_ms async for each in self._failed()], default=0)
+        await self._store(_Position(first_ms, first_ms, -1, 0), 0)
+
     async def look(self) -> None:
         gateway = self._gateway
         row = await system_keys.get(gateway, self._home, self._key)
         if row is None:
-            first_ms = 1 + max([each.ended_ms async for each in self._failed()], default=0)
-            await self._store(_Position(first_ms, first_ms, -1, 0), 0)
+            await self._store_first()
             return
         position, (failed, timed_out) = _Position(*json.loads(row.value)[:4]), await self._counts()
         now_ms = gateway.now_ms()
@@ -169,12 +179,14 @@ class _Search:
 @asynccontextmanager
 async def searching(gateway: Gateway, app: App) -> AsyncIterator[None]:
     """Searches for the app's failed runs meanwhile."""
-    tasks = [
-        asyncio.create_task(_Search(gateway, function, partition).keep(), name="flo on_failure")
+    searches = [
+        _Search(gateway, function, partition)
         for function in app.functions.values()
         if function._on_failure is not None
         for partition in gateway.partitions_of(function)
     ]
+    await asyncio.gather(*(each.prepare() for each in searches))
+    tasks = [asyncio.create_task(each.keep(), name="flo on_failure") for each in searches]
     try:
         yield
     finally:

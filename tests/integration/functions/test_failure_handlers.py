@@ -96,6 +96,27 @@ async def test_a_search_finds_what_a_worker_without_the_handler_has_failed(
     assert await handler_runs(client) == 6
 
 
+async def test_the_search_covers_the_first_task_of_the_first_worker(
+    node, client, app, alert, monkeypatch
+):
+    """That task may kill the worker before it has searched."""
+    monkeypatch.setattr(_Search, "keep", lambda _: asyncio.Event().wait())
+    begun = asyncio.Event()
+
+    @app.function(deadline="1m", on_failure=alert)
+    async def job():
+        begun.set()
+        await asyncio.Event().wait()
+
+    node.serve(app)
+    run = await client.start(job)
+    await asyncio.wait_for(begun.wait(), PATIENCE_S)
+    await node.clock.jump("2m")
+    await error_of(run)
+    await search_of(client, job).look()
+    assert await handler_runs(client) == 1
+
+
 async def test_a_durable_handler_follows_the_rollback_and_is_retried(node, client, app, heard):
     order = []
 
