@@ -5,11 +5,15 @@ import sys
 from collections.abc import Callable
 from importlib.util import find_spec
 
+from flo.functions.app import App, Function
+from flo.functions.projection import Projection
+
 SETTINGS_VARIABLE = "DJANGO_SETTINGS_MODULE"
 
 
 def import_with_django(import_app: Callable[[], object]) -> None:
     """The app's module comes first: it may prepare the settings, or set Django up itself."""
+    before = set(sys.modules)
     try:
         import_app()
     except Exception as error:
@@ -18,6 +22,7 @@ def import_with_django(import_app: Callable[[], object]) -> None:
         if not (needs_setup and _is_pending()):
             raise
         is_imported = False
+        _forget_definitions(set(sys.modules) - before)
     else:
         is_imported = True
     if not _is_pending():
@@ -29,6 +34,16 @@ def import_with_django(import_app: Callable[[], object]) -> None:
     if not is_imported:
         import_app()
     autodiscover_modules("tasks")
+
+
+def _forget_definitions(names: set[str]) -> None:
+    """The second import may make a new app, or repeat a module's definitions. So the modules that
+    have an app or its functions are all imported again."""
+    for name in names:
+        values = getattr(sys.modules[name], "__dict__", {}).values()
+        # `isinstance` would evaluate Django's lazy objects.
+        if any(issubclass(type(each), App | Function | Projection) for each in values):
+            del sys.modules[name]
 
 
 def _is_pending() -> bool:

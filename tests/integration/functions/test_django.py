@@ -74,3 +74,20 @@ def test_django_is_set_up_if_the_module_leaves_that_to_the_worker(place, module,
     del place["env"]["DJANGO_SETTINGS_MODULE"]
     (place["cwd"] / "own.py").write_text(f"{module}\nfrom background import app\n")
     assert run(place, "-c", LOAD) == f"{printed}\n"
+
+
+EARLY = "from {} import app\n@app.function\ndef early(): pass\n"
+
+
+@pytest.mark.parametrize(
+    "modules",
+    [
+        {"own": "import flo\napp = flo.App()\nimport jobs", "jobs": EARLY.format("own")},
+        {"own": EARLY.format("background")},
+    ],
+    ids=["makes the app", "imports the app"],
+)
+def test_functions_before_the_import_of_models_are_defined_once(place, modules):
+    for name, code in modules.items():
+        (place["cwd"] / f"{name}.py").write_text(code + "\nimport notes.models" * (name == "own"))
+    assert run(place, "-c", LOAD.replace('"read"', '"early"')) == "True True\n"
