@@ -126,10 +126,13 @@ def test_every_job_completes(name, tmp_path):
         worker, web = shop.start("worker"), shop.start("web")
 
         with shop.jobs_in_a_query():
+            child = child_of(worker)
             database.stop()
         database.start()
-        # The same process must recover: a new one would have new connections anyway.
-        assert any(run.attempt > 2 for run in wait_for_all_jobs(shop, client))
+        runs = wait_for_all_jobs(shop, client)
+        # `fulfil` is taken twice even without a failure, because it sleeps.
+        assert any(run.attempt > 1 + (run.function == "fulfil") for run in runs)
+        assert child_of(worker) == child  # A new process would have new connections anyway.
 
         with shop.jobs_in_a_query():
             tasks = shop.code / "shop" / "tasks.py"
