@@ -75,7 +75,8 @@ _FUNCTIONS = (
         False,
         f"over 10 % of the runs of {_FUNCTION} fail",
         f"`flo run ls {_OF_FUNCTION} --state failed --state timed_out` lists them; fix the cause,"
-        " then retry them",
+        " then retry them with `flo run retry --function {{ $labels.function }}"
+        " -n {{ $labels.namespace }}`",
     ),
     Alert(
         "FloFunctionBacklog",

@@ -24,7 +24,7 @@ NAMED_MAX: Final = 10
 
 RETRY_RUNS: Final = (
     "`flo run ls FUNCTION --state failed --state timed_out -n NAMESPACE` lists the runs; fix the"
-    " cause, then retry them with `flo run retry RUN -n NAMESPACE`"
+    " cause, then retry them with `flo run retry --function FUNCTION -n NAMESPACE`"
 )
 START_WORKER: Final = (
     "start a worker that has the function, with the version and labels that the runs need;"

@@ -280,7 +280,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a function has failed or timed-out runs, the latest within 24 hours"
-          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state failed --state timed_out -n NAMESPACE` lists the runs; fix the cause, then retry them with `flo run retry RUN -n NAMESPACE`."
+          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state failed --state timed_out -n NAMESPACE` lists the runs; fix the cause, then retry them with `flo run retry --function FUNCTION -n NAMESPACE`."
       - alert: FloRunsUnserved
         expr: max by (job, code) (flo_findings{code="runs_unserved"}) > 0
         for: 5m
@@ -388,7 +388,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: over 10 % of the runs of function {{ $labels.function }} in namespace {{ $labels.namespace }} fail"
-          description: "Run `flo doctor`. To do: `flo run ls {{ $labels.function }} -n {{ $labels.namespace }} --state failed --state timed_out` lists them; fix the cause, then retry them."
+          description: "Run `flo doctor`. To do: `flo run ls {{ $labels.function }} -n {{ $labels.namespace }} --state failed --state timed_out` lists them; fix the cause, then retry them with `flo run retry --function {{ $labels.function }} -n {{ $labels.namespace }}`."
       - alert: FloFunctionBacklog
         expr: max by (job, namespace, function) (flo_function_oldest_ready_seconds) > 600
         for: 5m

@@ -121,7 +121,7 @@ def test_the_failure_ratio_of_a_function_is_that_of_all_nodes(tmp_path: Path) ->
     firing = _firing(
         "over 10 % of the runs of function charge in namespace shop fail",
         "`flo run ls charge -n shop --state failed --state timed_out` lists them; fix the cause,"
-        " then retry them",
+        " then retry them with `flo run retry --function charge -n shop`",
         function="charge",
         **_ADVISORY,
     )

@@ -512,18 +512,23 @@ def _charging(broken: list) -> App:
 async def test_function_failing(three: Watched, soon: None) -> None:
     app = _charging(broken := [True])
     async with three.client(namespace="shop") as client, _serving(client, app):
-        runs = [await client.start(app.functions["charge"]) for _ in range(30)]
-        words = "function charge in namespace shop has 30 failed or timed-out runs"
+        runs = await asyncio.gather(*(client.start(app.functions["charge"]) for _ in range(300)))
+        words = "function charge in namespace shop has 300 failed or timed-out runs"
         async with three.finding("function_failing", words) as found:
             assert (found["namespace"], found["function"]) == ("shop", "charge")
             assert found["severity"] == "advisory"
+
+            async def is_only_advice() -> bool:
+                plain = await three.flo("doctor")
+                return plain.exit_code == 0 and words in plain.stdout
+
+            await eventually("`flo doctor` says so, and exits with 0", is_only_advice)
             assert (await three.flo("doctor", "--strict")).exit_code == 1
             await three.ready()
             listed = await _follow(three, found, "ls")
-            assert all(run.id in listed for run in runs)
+            assert sum(run.id in listed for run in runs) == 100, "one page"
             broken.clear()
-            for run in runs:
-                await run.retry()
+            assert "retried 300 runs" in await _follow(three, found, "retry")
 
 
 async def test_a_function_is_failing_for_a_day_after_its_latest_failure(
