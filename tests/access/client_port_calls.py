@@ -91,8 +91,11 @@ def runs(call):
         call(f"POST /v1/runs/{{run}}/{verb}")
     for path in ("functions/{function}/runs", "actions/{action}/invoke", "events/{event}"):
         call(f"POST /v1/{path}", {})
-    for path in ("functions", "runs", "blocked-runs", "actions", "workers"):
+    for path in ("functions", "runs", "actions", "workers", "events"):
         assert call(f"GET /v1/{path}")[path]
+    assert call("GET /v1/blocked-runs") == {"functions": []}
+    for verb in ("retry", "cancel"):
+        assert call(f"POST /v1/runs/{verb}", key="unused")["matched"] == 0
 
 
 def start_workflow(call, name):
