@@ -70,7 +70,7 @@ async def order_of_actions(runs, concurrency, *, job_s=0.0):
     begun = []
 
     async def handle(ctx):
-        begun.append(int(ctx.input))
+        begun.append(int(ctx.input()))
         await asyncio.sleep(job_s)
 
     async with ClockedNode() as node:
