@@ -68,6 +68,7 @@ class InlineEngine:
         self._duty = duty
         if self._engine is None:
             return
+        self._requests.has_asked = True  # Its new tasks have yet to make their first requests.
         self._engine.assign(duty.partitions, duty.suspected)
         config, listener = self._site.config, self._site.api.listener
         if duty.serves_api and not self._serves_api and listener is not None:

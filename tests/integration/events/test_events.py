@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 import flo.sync
+from cluster.engine.host.inline import was_busy
 from cluster.testing import ClockedNode
 from flo import App, Context, FloError, NonRetryableError, StepError
 from flo.functions._history.reasons import reasons
@@ -349,3 +350,13 @@ async def test_triggers_and_waits_go_on_after_an_import(node, client, app, names
         await copy.emit("go")
         await second.clock.advance(0)
         assert [(each.state, each.waits) for each in await copy.runs.list()] == [("ready", 0)] * 2
+
+
+async def test_a_moved_clock_finds_the_engine_busy_until_its_first_request(node, client, app):
+    app.function(name="count", on="tick")(lambda: None)
+    supervisor = node._running._core.engine
+    node.serve(app)
+    async with asyncio.timeout(PATIENCE_S):
+        while supervisor.running is None or not supervisor.running.was_heard():  # noqa: ASYNC110
+            await asyncio.sleep(0)
+    assert was_busy(supervisor)
