@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.storage.records import CONFIGURATION_KIND
-from cluster.storage.wal_index import POINT_EVERY_BYTES, POINT_EVERY_ENTRIES, SparseIndex, TermRuns
+from cluster.storage.records import CONFIGURATION_KIND, Entry
+from cluster.storage.wal_index import EntryIndex, TermRuns
 
 if TYPE_CHECKING:
-    from cluster.storage.records import Entry
     from cluster.storage.wal_index import Location
     from cluster.storage.wal_reader import LogReader
 
@@ -17,19 +16,15 @@ ENTRY_OVERHEAD_BYTES: Final = 160
 
 _NO_LIMIT: Final = 1 << 62
 _UNAPPLIED_TAILS: Final = 3
-"""Entries that are not applied may take this multiple of the memory. Reading one back takes whole
-batches of all groups, so a replica that is behind would fall further behind."""
+"""Entries that are not applied may take this multiple of the memory. Reading them back would
+make a replica that is behind fall further behind."""
 
 
 class GroupEntries:
     """The entries of a `GroupLog`. Memory is limited by the number of entries still in the log."""
 
     __slots__ = (
-        "_batch_bytes",
-        "_batch_first",
-        "_bytes_since_point",
-        "_group_id",
-        "_points",
+        "_index",
         "_reader",
         "_tail",
         "_tail_bytes",
@@ -40,55 +35,40 @@ class GroupEntries:
         "runs",
     )
 
-    def __init__(self, group_id: int, reader: LogReader, *, tail_bytes_max: int) -> None:
+    def __init__(self, reader: LogReader, *, tail_bytes_max: int) -> None:
         self.runs = TermRuns()
         self.applied_index = _NO_LIMIT
         """Later entries will be read soon."""
         self.configurations: list[Entry] = []
         """The configuration entries, so that a start need not read the log again for them."""
-        self._group_id = group_id
         self._reader = reader
         self._tail: list[Entry] = []
         self._tail_first = 1
         self._tail_bytes = 0
         self._tail_bytes_max = tail_bytes_max
-        self._points = SparseIndex()
-        self._batch_first = 0  # the first index appended to the open batch, 0 for none
-        self._batch_bytes = 0
-        self._bytes_since_point = 0
+        self._index = EntryIndex()
 
     @property
     def oldest_sequence(self) -> int:
         """The oldest segment with an entry that is still in the log, 0 for none."""
-        return self._points.first_sequence
+        return self._index.first_sequence
 
-    def add(self, entry: Entry) -> None:
-        """Add the next entry, whose term `runs` knows already."""
+    def add(self, entry: Entry, offset: int) -> None:
+        """Add the next entry, whose term `runs` knows already; `offset` is that of its data among
+        the records of the open batch."""
         self._tail.append(entry)
         nbytes = len(entry.data)
         if nbytes and entry.data[0] == CONFIGURATION_KIND:
             self.configurations.append(entry)
         self._tail_bytes += nbytes + ENTRY_OVERHEAD_BYTES
-        if not self._batch_first:
-            self._batch_first = entry.index
-        self._batch_bytes += nbytes
+        self._index.add(offset, entry.data)
 
-    def place(self, location: Location) -> None:
-        """Note that all entries so far are in the batch at `location` or in earlier ones."""
-        if self._batch_first:
-            first, points = self._batch_first, self._points
-            if (
-                first - points.last_index >= POINT_EVERY_ENTRIES
-                or self._bytes_since_point >= POINT_EVERY_BYTES
-                or points.last_sequence != location.sequence
-            ):
-                points.add(first, location)
-                self._bytes_since_point = 0
-            self._bytes_since_point += self._batch_bytes
-            self._batch_first = self._batch_bytes = 0
+    def place(self, records: Location) -> None:
+        """Note where the records of the open batch begin."""
+        self._index.place(records)
 
-    def truncate_from(self, index: int, *, first_index: int) -> None:
-        """Drop the entries from `index` on; `first_index` is the first in the log."""
+    def truncate_from(self, index: int) -> None:
+        """Drop the entries from `index` on."""
         if index > self._tail_first:
             dropped = self._tail[index - self._tail_first :]
             del self._tail[index - self._tail_first :]
@@ -99,21 +79,13 @@ class GroupEntries:
             self._tail_bytes = 0
         self.runs.truncate_from(index)
         self.configurations = [each for each in self.configurations if each.index < index]
-        if index == first_index:
-            self._points.clear()  # a point before the base may remain, for an entry that is gone
-        else:
-            self._points.truncate_from(index)
-        if self._batch_first >= index:
-            self._batch_first = 0
+        self._index.truncate_from(index)
 
-    def forget_until(self, base_index: int, base_term: int, *, last_index: int) -> None:
+    def forget_until(self, base_index: int, base_term: int) -> None:
         """Drop the entries up to and including `base_index`, which must all be placed."""
         self.runs.forget_until(base_index, base_term)
         self.configurations = [each for each in self.configurations if each.index > base_index]
-        if base_index >= self._placed_last(last_index):
-            self._points.clear()  # also the last point, which could lead to a later entry
-        else:
-            self._points.forget_before(base_index + 1)
+        self._index.forget_before(base_index + 1)
         count = base_index + 1 - self._tail_first
         if count > 0:
             self._tail_bytes -= _memory_bytes(self._tail[:count])
@@ -124,21 +96,19 @@ class GroupEntries:
         """Drop all entries; the next one will follow `base_index`."""
         self.runs.start_over(base_index, base_term)
         self.configurations = []
-        self._points.clear()
+        self._index = EntryIndex(base_index + 1)
         self._tail.clear()
         self._tail_first = base_index + 1
-        self._tail_bytes = self._batch_first = self._batch_bytes = self._bytes_since_point = 0
+        self._tail_bytes = 0
 
     def skip_until(self, last_index: int) -> None:
         """Note that the entries after the base up to `last_index` are in no segment any more."""
         self._tail_first = last_index + 1
+        self._index = EntryIndex(last_index + 1)
 
-    def last_until(self, sequence: int, *, last_index: int) -> int | None:
+    def last_until(self, sequence: int) -> int | None:
         """Return the last entry in segments up to and including `sequence`, if there is one."""
-        if not 0 < self._points.first_sequence <= sequence:
-            return None
-        following = self._points.first_after(sequence)
-        return self._placed_last(last_index) if following is None else following - 1
+        return self._index.last_until(sequence)
 
     def evict(self, durable_index: int) -> None:
         """Drop the oldest durable entries from memory when it holds too much."""
@@ -172,9 +142,6 @@ class GroupEntries:
             found += self._from_memory(stop, hi, room, at_least_one=False)
         return found
 
-    def _placed_last(self, last_index: int) -> int:
-        return self._batch_first - 1 if self._batch_first else last_index
-
     def _from_memory(
         self, lo: int, hi: int, room: int, *, at_least_one: bool = True
     ) -> list[Entry]:
@@ -186,11 +153,14 @@ class GroupEntries:
         return entries
 
     def _from_disk(self, lo: int, hi: int, room: int) -> list[Entry]:
-        location = self._points.find(lo)
-        assert location is not None, f"entry {lo} of group {self._group_id} left memory unplaced"
-        return self._reader.entries(
-            self._group_id, location, range(lo, hi), term_at=self.runs.term_at, max_bytes=room
-        )
+        end = self._index.end_within(lo, hi, room)
+        found: list[Entry] = []
+        while lo < end:
+            sequence, extents = self._index.adjacent(lo, end)
+            for data in self._reader.read(sequence, extents):
+                found.append(Entry(lo, self.runs.term_at(lo), data))
+                lo += 1
+        return found
 
 
 def _memory_bytes(entries: list[Entry]) -> int:

@@ -72,7 +72,7 @@ class GroupLog:
         self._sealed_index = 0  # the last index that the current or last ticket covers
 
         self._buffer = buffer
-        self._entries = GroupEntries(group_id, reader, tail_bytes_max=tail_bytes_max)
+        self._entries = GroupEntries(reader, tail_bytes_max=tail_bytes_max)
         self._freeing_lsn = 0  # the last record that removed entries from the log
         self._needed_before = 0  # the oldest segment needed until that record is durable
 
@@ -138,8 +138,8 @@ class GroupLog:
         """
         assert index == self.last_index + 1, f"entry {index} after {self.last_index}"
         assert term >= self.last_term, f"entry of term {term} after one of {self.last_term}"
-        self._buffer.add(self, ENTRY.pack(ENTRY_KIND, self.group_id, index, term, len(data)), data)
-        self._add(index, term, data)
+        record = ENTRY.pack(ENTRY_KIND, self.group_id, index, term, len(data))
+        self._add(index, term, data, self._buffer.add(self, record, data))
 
     def truncate_from(self, index: int) -> None:
         """Buffer the removal of the entries from `index` on, which must be in the log."""
@@ -197,7 +197,7 @@ class GroupLog:
         a `sequence` from `Wal.last_sequence_before`. It may exceed the commit index: then the group
         must not be compacted yet.
         """
-        return self._entries.last_until(sequence, last_index=self.last_index)
+        return self._entries.last_until(sequence)
 
     def term_at(self, index: int) -> int | None:
         """Return the term of an entry or of `base_index`, without I/O.
@@ -227,9 +227,9 @@ class GroupLog:
 
     # The buffer and the log call these in this order, for each group in a batch or ticket.
 
-    def on_placed(self, location: Location) -> None:
-        """Note that all records so far are in the batch at `location` or in earlier ones."""
-        self._entries.place(location)
+    def on_placed(self, records: Location) -> None:
+        """Note that the records since the last call are in a batch whose records begin there."""
+        self._entries.place(records)
         self.head = self._make_head()
 
     def on_sealed(self) -> None:
@@ -254,22 +254,22 @@ class GroupLog:
 
     # Effects of the records, both when they are written and when they are read back.
 
-    def _add(self, index: int, term: int, data: bytes) -> None:
+    def _add(self, index: int, term: int, data: bytes, offset: int) -> None:
         if term != self.last_term:
             self._entries.runs.append(index, term)
             self.last_term = term
         self.last_index = index
-        self._entries.add(Entry(index, term, data))
+        self._entries.add(Entry(index, term, data), offset)
 
     def _drop_from(self, index: int) -> None:
-        self._entries.truncate_from(index, first_index=self.first_index)
+        self._entries.truncate_from(index)
         self.last_index = index - 1
         self.last_term = self._entries.runs.last_term
         self.durable_index = min(self.durable_index, index - 1)
         self._sealed_index = min(self._sealed_index, index - 1)
 
     def _forget_until(self, base_index: int, base_term: int) -> None:
-        self._entries.forget_until(base_index, base_term, last_index=self.last_index)
+        self._entries.forget_until(base_index, base_term)
         self.last_term = self._entries.runs.last_term
         self._set_base(base_index, base_term)
 

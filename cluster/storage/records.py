@@ -87,6 +87,7 @@ class EntryRecord(NamedTuple):
     entry_index: int
     term: int
     data: "memoryview"  # noqa: UP037 - mypyc would look for the name in this module
+    offset: int  # of the data, in the payload of the batch
 
 
 class TruncateRecord(NamedTuple):
@@ -163,7 +164,7 @@ def decode_records(payload: memoryview) -> Iterator[Record]:
             position = start + nbytes
             if position > end:
                 raise BadRecord(f"entry {index} of group {group_id} is longer than its batch")
-            yield EntryRecord(group_id, index, term, payload[start:position])
+            yield EntryRecord(group_id, index, term, payload[start:position], start)
         else:
             record, layout = _decode_fixed(kind, payload, position)
             position += layout.size

@@ -47,7 +47,7 @@ class RestoredLog(GroupLog):
         """Restore a commit index from the log."""
         self._set_commit(commit)
 
-    def restore_entry(self, index: int, term: int, data: bytes) -> None:
+    def restore_entry(self, index: int, term: int, data: bytes, offset: int) -> None:
         """Restore an entry from the log; raises `BadRecord` when it does not follow the last
         one."""
         if index != self.last_index + 1 or term < self.last_term:
@@ -55,7 +55,7 @@ class RestoredLog(GroupLog):
                 f"entry {index} of term {term} in group {self.group_id} follows "
                 f"entry {self.last_index} of term {self.last_term}"
             )
-        self._add(index, term, data)
+        self._add(index, term, data, offset)
 
     def restore_truncation(self, index: int) -> None:
         """Repeat a truncation from the log; raises `BadRecord` when there is nothing to
@@ -97,9 +97,9 @@ class RestoredLog(GroupLog):
         """Repeat a drop from the log."""
         self._clear()
 
-    def on_restored_batch(self, location: Location) -> None:
-        """Note that all records of the batch at `location` were restored; they are durable."""
-        self.on_placed(location)
+    def on_restored_batch(self, records: Location) -> None:
+        """Note that all records of a batch, which begin there, were restored; they are durable."""
+        self.on_placed(records)
         self.on_sealed()
         self.on_synced()
 

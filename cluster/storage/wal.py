@@ -58,7 +58,7 @@ class Wal:
         self._synced_sequence = 0  # the segment of the newest batch that is durable
         self._warned = False
         self.written_lsn = 0
-        self._reader = LogReader(storage, self._ends)
+        self._reader = LogReader(storage)
         self._buffer = LogBuffer(config, self._groups, Position(0, 0, 0, 1), self._ends)
         storage.sync_directory()
         self._recover()

@@ -115,10 +115,11 @@ class LogBuffer:
         if self.failed:
             raise WalFailed
 
-    def add(self, group: GroupLog, record: bytes, data: bytes = b"") -> None:
+    def add(self, group: GroupLog, record: bytes, data: bytes = b"") -> int:
         """Buffer one record of `group`, which must apply its effect only after this returns.
 
-        Raises `WalFailed`, and `ValueError` for a record that is too large for a batch.
+        Returns the offset of `data` among the records of its batch, without the heads. Raises
+        `WalFailed`, and `ValueError` for a record that is too large for a batch.
         """
         if self.failed:
             raise WalFailed
@@ -133,6 +134,7 @@ class LogBuffer:
         if not group.touched:
             group.touched = True
             self._touched.append(group)
+        return self._bytes - len(data)
 
     def note_commit(self, group: GroupLog) -> None:
         """Record the commit index of `group` in the next batch that is written for other
@@ -178,9 +180,9 @@ class LogBuffer:
             )
             parts[0] = heads
             nbytes += len(heads)
-        location = Location(sequence, offset)
+        records = Location(sequence, offset + _HEADER_BYTES + len(parts[0]))
         for group in self._touched:
-            group.on_placed(location)
+            group.on_placed(records)
         self._closed.append(
             Batch(number, sequence, offset, previous_end, opens_segment, parts=parts)
         )

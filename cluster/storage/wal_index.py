@@ -1,4 +1,4 @@
-"""An index of entries that are not in memory: the terms of all, and the positions of some."""
+"""An index of entries that are not in memory: their terms and their positions."""
 
 from __future__ import annotations
 
@@ -7,15 +7,16 @@ from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
 from typing import Final
 
-POINT_EVERY_ENTRIES: Final = 64
-POINT_EVERY_BYTES: Final = 64 << 10
+from flo.wire.crc import crc32
 
-_OFFSET_BITS: Final = 32
+_JOINED_GAP_BYTES: Final = 128
+"""Entries with no more than this between them are read together. The headers of a batch and of an
+entry, and some commit records, fit in."""
 
 
 @dataclass(slots=True, init=False)
 class Location:
-    """The position of a batch."""
+    """A position in the log."""
 
     sequence: int
     offset: int
@@ -78,66 +79,117 @@ class TermRuns:
         return bisect_right(self._starts, index) - 1
 
 
-class SparseIndex:
-    """Positions of some entries of a group; the others are found by reading on from there.
+@dataclass(slots=True, init=False)
+class Extent:
+    """Where the data of an entry are in its segment, and their checksum."""
 
-    A point takes 16 bytes, and covers at least `POINT_EVERY_ENTRIES` entries or `POINT_EVERY_BYTES`
-    of the group's data, or one batch if that has more. The group's first entry in each segment has
-    a point too, so the points also tell which segments have entries of the group.
+    offset: int
+    nbytes: int
+    crc: int
+
+    def __init__(self, offset: int, nbytes: int, crc: int) -> None:
+        self.offset = offset
+        self.nbytes = nbytes
+        self.crc = crc
+
+
+class EntryIndex:
+    """The extent of each entry of a group, in 12 bytes, so that it is read without the rest of its
+    batch. An entry is added with its offset among the records of the open batch, and is placed when
+    that batch gets its position.
     """
 
-    __slots__ = ("_indexes", "_places", "last_index", "last_sequence")
+    __slots__ = ("_crcs", "_first", "_lengths", "_offsets", "_sequences", "_starts", "placed_last")
 
-    def __init__(self) -> None:
-        self._indexes = array("Q")
-        self._places = array("Q")
-        # Index and segment of the last point, 0 when there is none.
-        self.last_index = 0
-        self.last_sequence = 0
-
-    def __len__(self) -> int:
-        return len(self._indexes)
+    def __init__(self, first_index: int = 1) -> None:
+        self._first = first_index
+        self.placed_last = first_index - 1
+        self._offsets = array("I")
+        self._lengths = array("I")
+        self._crcs = array("I")
+        # The segments that have placed entries, and the first entry of each.
+        self._sequences: list[int] = []
+        self._starts: list[int] = []
 
     @property
     def first_sequence(self) -> int:
-        """The segment of the first point, 0 when there is none."""
-        return self._places[0] >> _OFFSET_BITS if self._places else 0
+        """The segment of the first placed entry, 0 when there is none."""
+        return self._sequences[0] if self._sequences else 0
 
-    def add(self, index: int, location: Location) -> None:
-        """Note that the batch at `location` has entry `index`; indexes must increase."""
-        assert index > self.last_index, f"point {index} after {self.last_index}"
-        self._indexes.append(index)
-        self._places.append(location.sequence << _OFFSET_BITS | location.offset)
-        self.last_index, self.last_sequence = index, location.sequence
+    def add(self, offset: int, data: bytes) -> None:
+        """Add the next entry."""
+        self._offsets.append(offset)
+        self._lengths.append(len(data))
+        self._crcs.append(crc32(data))
+
+    def place(self, records: Location) -> None:
+        """Note where the records of the open batch begin."""
+        offsets = self._offsets
+        start, count = self.placed_last + 1 - self._first, len(offsets)
+        if start == count:
+            return
+        if not self._sequences or self._sequences[-1] != records.sequence:
+            self._sequences.append(records.sequence)
+            self._starts.append(self.placed_last + 1)
+        for position in range(start, count):
+            offsets[position] += records.offset
+        self.placed_last = self._first + count - 1
 
     def truncate_from(self, index: int) -> None:
-        """Forget the points from `index` on: those entries were removed from the log."""
-        keep = bisect_left(self._indexes, index)
-        del self._indexes[keep:]
-        del self._places[keep:]
-        self.last_index = self._indexes[-1] if keep else 0
-        self.last_sequence = self._places[-1] >> _OFFSET_BITS if keep else 0
+        """Forget the entries from `index` on."""
+        self._first = min(self._first, index)
+        self.placed_last = min(self.placed_last, index - 1)
+        keep = index - self._first
+        for each in (self._offsets, self._lengths, self._crcs):
+            del each[keep:]
+        keep = bisect_left(self._starts, index)
+        del self._starts[keep:]
+        del self._sequences[keep:]
 
     def forget_before(self, index: int) -> None:
-        """Forget the points that lead to no entry from `index` on."""
-        before = bisect_right(self._indexes, index) - 1
-        if before > 0:
-            del self._indexes[:before]
-            del self._places[:before]
+        """Forget the entries before `index`, which must all be placed."""
+        if index <= self._first:
+            return
+        for each in (self._offsets, self._lengths, self._crcs):
+            del each[: index - self._first]
+        self._first = index
+        starts = self._starts
+        count = bisect_right(starts, index) - 1 if index <= self.placed_last else len(starts)
+        del starts[:count]
+        del self._sequences[:count]
+        if starts:
+            starts[0] = index
 
-    def clear(self) -> None:
-        """Forget all points."""
-        self.truncate_from(0)
+    def last_until(self, sequence: int) -> int | None:
+        """Return the last entry in segments up to and including `sequence`, if there is one."""
+        count = bisect_right(self._sequences, sequence)
+        return self._last_of_segment(count - 1) if count else None
 
-    def first_after(self, sequence: int) -> int | None:
-        """Return the index of the first point in a segment after `sequence`, if there is one."""
-        position = bisect_left(self._places, (sequence + 1) << _OFFSET_BITS)
-        return self._indexes[position] if position < len(self._indexes) else None
+    def adjacent(self, lo: int, hi: int) -> tuple[int, list[Extent]]:
+        """Return the segment of the placed entry `lo`, and the extents of it and of the entries
+        before `hi` that follow it closely."""
+        segment = bisect_right(self._starts, lo) - 1
+        assert segment >= 0, f"entry {lo} has no place"
+        stop = min(hi, self._last_of_segment(segment) + 1)
+        found: list[Extent] = []
+        end = 0
+        for position in range(lo - self._first, stop - self._first):
+            extent = Extent(self._offsets[position], self._lengths[position], self._crcs[position])
+            if found and extent.offset - end > _JOINED_GAP_BYTES:
+                break
+            found.append(extent)
+            end = extent.offset + extent.nbytes
+        return self._sequences[segment], found
 
-    def find(self, index: int) -> Location | None:
-        """Return a batch at or before the one that holds `index`, `None` before the first point."""
-        position = bisect_right(self._indexes, index) - 1
-        if position < 0:
-            return None
-        place = self._places[position]
-        return Location(place >> _OFFSET_BITS, place & ((1 << _OFFSET_BITS) - 1))
+    def end_within(self, lo: int, hi: int, max_bytes: int) -> int:
+        """Return the end of the entries from `lo` on, up to `hi`, that have at most `max_bytes`
+        together; they include `lo` in any case."""
+        for index in range(lo, hi):
+            max_bytes -= self._lengths[index - self._first]
+            if max_bytes < 0:
+                return max(index, lo + 1)
+        return hi
+
+    def _last_of_segment(self, segment: int) -> int:
+        is_last = segment + 1 == len(self._starts)
+        return self.placed_last if is_last else self._starts[segment + 1] - 1

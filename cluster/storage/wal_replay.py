@@ -17,13 +17,13 @@ from cluster.storage.records import (
     TruncateRecord,
     decode_records,
 )
-from cluster.storage.wal_format import SEGMENT_HEADER
+from cluster.storage.wal_format import BATCH_HEADER, SEGMENT_HEADER
+from cluster.storage.wal_index import Location
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.storage.restored_log import RestoredLog
-    from cluster.storage.wal_index import Location
 
 
 class Replay:
@@ -51,8 +51,9 @@ class Replay:
         if location.offset == SEGMENT_HEADER.size and not self._is_first and len(heads) != known:
             raise BadRecord(f"the segment begins with {len(heads)} hard states of {known} groups")
         self._is_first = False
+        records = Location(location.sequence, location.offset + BATCH_HEADER.size)
         for group in touched.values():
-            group.on_restored_batch(location)
+            group.on_restored_batch(records)
 
     def finish(self) -> None:
         """Finish after the last batch; raises `BadRecord` when entries are missing."""
@@ -78,7 +79,7 @@ def _restore(
 ) -> None:
     match record:
         case EntryRecord():
-            group.restore_entry(record.entry_index, record.term, bytes(record.data))
+            group.restore_entry(record.entry_index, record.term, bytes(record.data), record.offset)
         case HardStateRecord():
             group.restore_hard_state(HardState(record.term, record.voted_for, record.commit))
         case CommitRecord():

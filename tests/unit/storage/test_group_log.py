@@ -146,7 +146,6 @@ def test_truncated_entries_no_longer_count_as_memory(cut: int) -> None:
 
 
 def test_large_entries_are_found_after_truncations() -> None:
-    """Points of the sparse index go by bytes here; a truncation must take its points along."""
     config = WalConfig(segment_bytes=1 << 20, batch_bytes_max=1 << 18, tail_bytes=0, groups_max=2)
     storage = MemoryStorage()
     wal = Wal.open(storage, config)
@@ -195,12 +194,13 @@ def test_a_changed_byte_is_found_when_an_old_entry_is_read() -> None:
         sync(wal)
     place = layout(image(storage)[ONE])[1]
     file = storage.open(ONE)
-    for offset in (place.end - 1, place.start + 9):
+    start = place.end - len(_all(wal.group(1))[1].data)
+    for offset in range(start, place.end):
         old = file.read_at(offset, 1)
         file.write_at(offset, bytes([old[0] ^ 4]))
         with pytest.raises(WalDamaged) as caught:
             _all(wal.group(1))
-        assert (caught.value.file, caught.value.offset) == (ONE, place.start)
+        assert (caught.value.file, caught.value.offset) == (ONE, start)
         file.write_at(offset, old)
     assert len(_all(wal.group(1))) == 3
 

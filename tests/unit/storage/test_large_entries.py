@@ -62,9 +62,40 @@ def test_unapplied_entries_stay_in_memory_up_to_three_tails(wal):
     assert calls_of("pread", lambda: log.entries(5, 6))
 
 
-def test_an_entry_over_the_limit_is_read_without_the_next_batch(wal):
+def bytes_read(action):
+    counts, real = [], os.pread
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "pread", lambda *given: counts.append(given[1]) or real(*given))
+        action()
+    return sum(counts)
+
+
+def test_an_entry_over_the_limit_is_read_without_the_next_one(wal):
     write(wal, 6)
-    assert calls_of("pread", lambda: wal.group(0).entries(1, 4, 1000)) == 2, "header and payload"
+    assert bytes_read(lambda: wal.group(0).entries(1, 4, 1000)) == LARGE
+
+
+@pytest.mark.parametrize("groups_in_a_batch", [1, 64])
+def test_all_groups_together_read_the_log_once(storage, groups_in_a_batch):
+    config = WalConfig(segment_bytes=8 << 20, tail_bytes=0)
+    wal = Wal.open(storage, config)
+    for count in range(64 * 5):
+        append(wal.group(count % 64), 1, nbytes=1000)
+        if (count + 1) % groups_in_a_batch == 0:
+            sync(wal)
+    written = [wal.group(each).entries(1, 6) for each in range(64)]
+    wal.close()
+    wal, found = Wal.open(storage, config), []
+    nbytes = bytes_read(lambda: found.extend(wal.group(each).entries(1, 6) for each in range(64)))
+    wal.close()
+    assert (nbytes, found) == (64 * 5 * 1000, written)
+
+
+def test_entries_in_successive_batches_take_one_read(storage):
+    wal = Wal.open(storage, WalConfig(segment_bytes=8 << 20, tail_bytes=0))
+    write(wal, 20, nbytes=50)
+    assert calls_of("pread", lambda: wal.group(0).entries(1, 21)) == 1
+    wal.close()
 
 
 def test_a_segment_for_large_batches_is_not_filled_and_keeps_them(wal, storage):

@@ -1,63 +1,53 @@
-"""The sparse index by itself; that entries are found through it is tested with the log."""
+"""The index by itself; that entries are found through it is tested with the log."""
 
 from __future__ import annotations
 
-from cluster.storage.wal_index import Location, SparseIndex, TermRuns
+from random import Random
+from zlib import crc32
+
+import pytest
+
+from cluster.storage.wal_index import EntryIndex, Extent, Location, TermRuns
 
 
-def test_a_point_leads_to_the_batch_at_or_before_an_entry() -> None:
-    points = SparseIndex()
-    assert points.find(1) is None
-    assert points.last_index == 0
-    for index, location in ((1, Location(1, 30)), (70, Location(1, 900)), (140, Location(7, 5))):
-        points.add(index, location)
-    assert points.last_index == 140
-    found = [points.find(index) for index in (1, 69, 70, 139, 140, 9999)]
-    assert found == [
-        Location(1, 30),
-        Location(1, 30),
-        Location(1, 900),
-        Location(1, 900),
-        Location(7, 5),
-        Location(7, 5),
-    ]
-
-
-def test_a_truncation_takes_exactly_the_points_of_its_entries() -> None:
-    points = SparseIndex()
-    for index in (1, 70, 140):
-        points.add(index, Location(index, 0))
-    points.truncate_from(141)
-    assert len(points) == 3
-    points.truncate_from(140)
-    assert (len(points), points.last_index) == (2, 70)
-    points.truncate_from(1)
-    assert (len(points), points.last_index) == (0, 0)
-
-
-def test_forget_before_keeps_the_point_that_leads_to_the_entry() -> None:
-    points = SparseIndex()
-    for index, sequence in ((1, 1), (70, 1), (140, 2), (200, 4)):
-        points.add(index, Location(sequence, index))
-    for index, left in ((1, 4), (69, 4), (70, 3), (71, 3), (150, 2), (9999, 1)):
-        points.forget_before(index)
-        assert len(points) == left
-    assert (points.last_index, points.first_sequence, points.find(199)) == (200, 4, None)
-    points.clear()
-    assert (len(points), points.last_index, points.last_sequence) == (0, 0, 0)
-    assert points.first_sequence == 0
-    points.add(3, Location(5, 0))
-    assert points.find(4) == Location(5, 0)
-
-
-def test_the_first_point_after_a_segment() -> None:
-    points = SparseIndex()
-    for index, location in ((1, (1, 30)), (70, (1, 900)), (140, (2, 0)), (200, (4, 26))):
-        points.add(index, Location(*location))
-    assert (points.first_sequence, points.last_sequence) == (1, 4)
-    assert [points.first_after(sequence) for sequence in range(6)] == [1, 140, 200, 200, None, None]
-    points.truncate_from(200)
-    assert (points.last_index, points.last_sequence) == (140, 2)
+@pytest.mark.parametrize("seed", range(20))
+def test_the_index_agrees_with_a_plain_table(seed):
+    random = Random(seed)
+    index, placed, unplaced = EntryIndex(), {}, {}
+    following, sequence, records_at, used = 1, 1, 100, 0
+    for _ in range(300):
+        match random.choices(("add", "place", "truncate", "forget"), (6, 4, 1, 1))[0]:
+            case "add":
+                data = random.randbytes(random.randrange(40))
+                used += random.choice((23, 23, 500))
+                index.add(used, data)
+                unplaced[following] = used, data
+                following, used = following + 1, used + len(data)
+            case "place":
+                if random.random() < 0.2:
+                    sequence, records_at = sequence + 1, 100
+                index.place(Location(sequence, records_at))
+                for at, (offset, data) in unplaced.items():
+                    placed[at] = sequence, Extent(records_at + offset, len(data), crc32(data))
+                unplaced, records_at, used = {}, records_at + used + 40, 0
+            case "truncate" if placed or unplaced:
+                following = random.choice([*placed, *unplaced][-5:])
+                index.truncate_from(following)
+                placed = {at: each for at, each in placed.items() if at < following}
+                unplaced = {at: each for at, each in unplaced.items() if at < following}
+            case "forget" if placed:
+                base = random.choice([*placed][:8])
+                index.forget_before(base + 1)
+                placed = {at: each for at, each in placed.items() if at > base}
+        assert index.first_sequence == min((each for each, _ in placed.values()), default=0)
+        limit = random.randint(0, sequence)
+        before = [at for at, (each, _) in placed.items() if each <= limit]
+        assert index.last_until(limit) == max(before, default=None)
+        found = []
+        while len(found) < len(placed):
+            segment, extents = index.adjacent(min(placed) + len(found), max(placed) + 1)
+            found += [(segment, each) for each in extents]
+        assert found == [*placed.values()]
 
 
 def test_the_first_run_of_terms_begins_with_the_base() -> None:
@@ -75,7 +65,7 @@ def test_the_first_run_of_terms_begins_with_the_base() -> None:
 
 
 def test_places_far_into_a_large_log_fit() -> None:
-    points = SparseIndex()
-    far = Location((1 << 32) - 1, (1 << 30) - 1)
-    points.add(1 << 60, far)
-    assert points.find(1 << 60) == far
+    index = EntryIndex(1 << 60)
+    index.add(5, b"")
+    index.place(Location(1 << 40, 1 << 30))
+    assert index.adjacent(1 << 60, 1 << 61) == (1 << 40, [Extent((1 << 30) + 5, 0, 0)])
