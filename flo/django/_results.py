@@ -1,6 +1,5 @@
 """Converts between Django's task results and Flo's runs."""
 
-import builtins
 import json
 from datetime import UTC, datetime
 from typing import Any
@@ -111,9 +110,9 @@ def _class_named(error: str) -> type[BaseException]:
     while kinds:
         kind = kinds.pop()
         kinds += type.__subclasses__(kind)
-        if kind is getattr(builtins, name, None):
-            return kind
         if kind.__name__ == name:
+            if kind.__module__ == "builtins":
+                return kind
             found.add(kind)
     only = found.pop() if len(found) == 1 else Exception
     return only if only.__qualname__ == name else Exception
