@@ -134,7 +134,8 @@ def test_results_and_errors_reach_a_terminal_escaped(
     assert live.text(*echo) == "\\x1b[2J\\x07\n"
     shown = "ValueError: no \\x1b[2J card"
     assert shown in live("run", "start", "broken", "--wait").stderr
-    assert live.text("run", "show", str(failed["id"])).count(shown) == 2
+    # As the error, in the history and in the traceback.
+    assert live.text("run", "show", str(failed["id"])).count(shown) == 3
     worker.says(shown)
 
 
