@@ -45,7 +45,11 @@ class _Bridge:
                 raise asyncio.CancelledError
             self.answer = Future()
             self._loop.call_soon_threadsafe(self.requests.put_nowait, request)
-        return self.answer.result()
+        try:
+            return self.answer.result()
+        except BaseException:
+            self.answer = Future()  # The error's traceback holds this object.
+            raise
 
     def close(self) -> None:
         with self._lock:
@@ -78,6 +82,7 @@ async def in_thread(replay: Replay, code: Callable[[], _T]) -> _T:
         if not thread.cancel():
             thread.exception()
         bridge.close()
+        del thread  # Its error's traceback holds this frame, and the code's local values.
 
 
 class Context:

@@ -116,6 +116,8 @@ class Attempt:
                     await self._clean_up(self._replay)
             finally:
                 self._scope.close()
+                if not self._host.keeps_errors:
+                    self.error = None
 
     async def _clean_up(self, replay: Replay) -> None:
         alive = [each for each in replay.cancelled if not each.done()]

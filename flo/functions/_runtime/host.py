@@ -28,6 +28,8 @@ class Host:
 
     uses_markers = True
     """Whether it writes and reads the markers of timed-out code."""
+    keeps_errors = False
+    """Whether `Attempt.error` outlasts the task. Its traceback holds the code's local values."""
 
     def __init__(self, gateway: Gateway, worker: bytes, concurrency: int) -> None:
         self.gateway = gateway

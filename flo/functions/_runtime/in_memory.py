@@ -113,6 +113,7 @@ def _stand_in(given: object) -> Callable[..., object]:
 
 class _Host(Host):
     uses_markers = False
+    keeps_errors = True
 
     def __init__(self, gateway: Gateway, replaced: Mapping[str, object]) -> None:
         super().__init__(gateway, b"test", WAITS_MAX)

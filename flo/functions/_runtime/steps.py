@@ -171,11 +171,13 @@ async def _try(
     _logger.warning("run %s: try %d of %r failed", format_id(run), tries, name, exc_info=failure)
     if outer is not None and replay.journal.rollback is None:
         _keep_traceback(replay, outer.scope, name, failure)
-    if tries >= rules.attempts or is_permanent(failure):
-        return replay.finish(NewStep(*place, _FAILED, describe(failure), took_ms))
+    text, is_final = describe(failure), tries >= rules.attempts or is_permanent(failure)
+    del failure  # Its traceback holds this frame, and the step's local values.
+    if is_final:
+        return replay.finish(NewStep(*place, _FAILED, text, took_ms))
     place = place.part(tries)._replace(kind=_TRY)
     pause_ms = backoff_ms(*rules.backoff_ms, tries, run + place.id)
-    return replay.add(NewStep(*place, _OPEN, describe(failure), pause_ms))
+    return replay.add(NewStep(*place, _OPEN, text, pause_ms))
 
 
 def _keep_traceback(replay: Replay, scope: Scope, name: str, failure: BaseException) -> None:
