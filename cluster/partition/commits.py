@@ -30,6 +30,7 @@ _NOT_RUN = (
     Reason.WRITES_STOPPED,
     Reason.TOO_MANY_PROPOSALS,
     Reason.INTERNAL,
+    Reason.UNKNOWN_OP,
     SESSION_UNKNOWN,
     BELOW_FLOOR,
 )

@@ -244,6 +244,7 @@ class PartitionReads:
             is_due = each.applied_at <= applied or (answers_all and not each.by_stamp)
             (due if is_due else later).append(each)
         rest: list[_Confirmed] = []
+        new = len(self._new)  # An answer adds one if the level forbids a transaction's commit.
         if due:
             self._confirmed = later
             rest = self._answer(due)
@@ -254,7 +255,7 @@ class PartitionReads:
             for each in behind:
                 self._tell(each.reads, _tell_writes_stopped)
         self._confirmed = rest + self._confirmed
-        return bool(rest)
+        return bool(rest) or len(self._new) > new
 
     def refuse_lost(self) -> None:
         """Refuses reads that were not confirmed before leadership ended; clients may retry them
