@@ -56,7 +56,7 @@ def start(relay: Relay, body: WorkflowStart, chance: int) -> Script[Answer]:
     else:
         run = derived_id(slot, namespace, function, key)
     request = RunStart(namespace, run, function, body.input or b"{}")._replace(
-        labels=labels, version=version.serial, key=kept_key(key)
+        labels=labels, version=version.serial, idempotency_key=kept_key(key)
     )
     known: bytes | None = None
     if name is None:

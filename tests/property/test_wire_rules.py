@@ -117,6 +117,7 @@ def varied(good):
 VALUES: dict[object, tuple[object, ...]] = {
     tuple[tuple[int, bytes], ...]: [(), ((1, b"a"),), ((0, b"a"),), ((1, bytes(257)),)],
     tuple[tuple[bytes, int], ...]: ((), ((b"k", 7),), ((b"k", -1),), ((bytes(4096), 0),)),
+    tuple[tuple[bytes, bytes], ...]: HEADERS,
     bytes: TEXTS,
     int: (*NUMBERS, *SIGNED),
     bool: (False, True, 0, 1, None),

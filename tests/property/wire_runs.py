@@ -20,7 +20,7 @@ from flo.wire.messages.worker import (
     WorkerPage,
 )
 from tests.unit.wire import vectors_workflow
-from tests.unit.wire.vectors_runs import EXAMPLES, RUNS
+from tests.unit.wire.vectors_runs import EXAMPLES, RUNS, WITH_LATER_FIELDS
 
 T = TypeVar("T")
 
@@ -203,6 +203,9 @@ CALLS: tuple[Body, ...] = (
     _STATUS,
     _INVOCATION,
     *_OF_WORKFLOWS,
-    *(EXAMPLES[name][0] for name in EXAMPLES if name not in RUNS),
+    *(EXAMPLES[name][0] for name in EXAMPLES if name not in RUNS | WITH_LATER_FIELDS),
 )
-CALLS_V1 = (*(body for body, _ in RUNS.values()), vectors_workflow.EXAMPLES["workflow.scan"][0])
+CALLS_V1 = (
+    *(body for body, _ in (RUNS | WITH_LATER_FIELDS).values()),
+    vectors_workflow.EXAMPLES["workflow.scan"][0],
+)

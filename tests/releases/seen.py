@@ -49,6 +49,10 @@ async def seen(
             found[f"{space} database"] = [each async for each in client.export(space)]
     if "deploys" in namespaces:  # Since 0.13.0.
         found["deploys export"] = [it async for it in client.export("deploys") if "function" in it]
+    if "origins" in namespaces:  # Since 0.14.0.
+        origins = client.with_namespace("origins")
+        found["origins export"] = [it async for it in client.export("origins") if "function" in it]
+        found["origins list"] = plain(await origins.runs.list("charge"))
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)

@@ -87,10 +87,13 @@ def get(view: View, args: Sequence[Any]) -> Result:
     if run.change == seen:
         return (EMPTY,)
     steps = [] if first_step is None else read_steps(txn, run, first_step, PAGE_BYTES)[0]
-    if not whole:
+    if not whole and (first_step is not None or seen is not None):
         return 0, summary_of(run), steps, *rows.NO_END, b"", (), b"", ()
     birth = rows.need(txn, run, rows.BIRTH)
     key, headers, scheduled_ms = birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN
+    summary: rows.Row = (*summary_of(run), key)
+    if not whole:
+        return 0, summary, steps, *rows.NO_END, b"", (), b"", ()
     latest = rows.note_place(max(0, run.notes - NOTES_MAX))
     notes: list[rows.Row] = []
     if run.notes:
@@ -98,7 +101,6 @@ def get(view: View, args: Sequence[Any]) -> Result:
             notes.append((row[0], row[1][:TEXT_BYTES_MAX], row[2]))
     memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
     end = rows.get(txn, run, rows.END) or rows.NO_END
-    summary: rows.Row = (*summary_of(run), key)
     return 0, summary, steps, *end, birth[0], birth[1], birth[3], notes, memo, headers, scheduled_ms
 
 

@@ -47,6 +47,8 @@ def status_of(run: wire.RunSummary) -> RunInfo:
         waits=run.waits,
         messages=run.messages,
         blocked=text_of(run.blocked) if run.blocked else None,
+        key=text_of(run.key) or None,
+        error=text_of(run.error) or None,
     )
 
 

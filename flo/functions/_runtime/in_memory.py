@@ -377,7 +377,7 @@ class Rehearsal(Gateway):
             order=run.order,
             step_count=len(run.steps),
             steps=tuple(run.steps),
-            key=run.start.key,
+            key=run.start.idempotency_key,
             headers=run.start.headers,
         )
         run.attempt = Attempt(self._host, run.function, task)

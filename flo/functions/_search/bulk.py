@@ -112,7 +112,7 @@ class Bulk(ABC):
                     return runs, Position(source, cursor)
                 room = limit - len(runs)
                 found, cursor, _ = await read_page(
-                    self._gateway, self._wanted, source, cursor, room
+                    self._gateway, self._wanted, source, cursor, room, detailed=False
                 )
                 runs += found
                 reads += 1

@@ -6,7 +6,7 @@ from typing import NamedTuple, TypeVar
 
 from flo.exceptions import NotFoundError
 from flo.functions._search.filters import ALL_STATES, RunFilter
-from flo.functions._store.gateway import Gateway
+from flo.functions._store.gateway import Gateway, short_error
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import derived_id, slot_of_id
 from flo.wire.routing import partition_of_slot
@@ -63,43 +63,42 @@ def _is_home(gateway: Gateway, source: Source) -> bool:
 
 
 async def read_page(
-    gateway: Gateway, wanted: RunFilter, source: Source, cursor: int, limit: int
+    gateway: Gateway,
+    wanted: RunFilter,
+    source: Source,
+    cursor: int,
+    limit: int,
+    *,
+    detailed: bool = True,
 ) -> wire.RunPage:
-    """Newest first. A page may be empty, though its cursor is not 0."""
-    if wanted.key:
-        name = source.function
-        run = derived_id(gateway.home(name), gateway.namespace, name, wanted.key)
-        return wire.RunPage(await _matching(gateway, wanted, [run]), 0)
-    states = wanted.states or ALL_STATES
-    body = wire.RunList(gateway.namespace, source.partition, source.function, states, cursor, limit)
+    """Newest first. A page may be empty, though its cursor is not 0.
+
+    `since` does not end a list early: a run that has continued as new, or was imported, has a
+    creation time that is out of order.
+    """
+    name, partition = source
+    body = wire.RunList(
+        *(gateway.namespace, partition, name, wanted.states or ALL_STATES, cursor, limit),
+        *(wanted.labels, wanted.since_ms, wanted.until_ms, detailed),
+    )
     try:
-        page: wire.RunPage = await gateway.ask(body, source.partition)
-    except NotFoundError:  # A deleted function goes with its last run.
+        if wanted.key:
+            return wire.RunPage(await _with_key(gateway, wanted, name), 0)
+        return await gateway.page_of_runs(body)
+    except NotFoundError:  # No such run; or a deleted function has gone with its last run.
         return wire.RunPage((), 0)
-    runs = tuple(filter(wanted.admits, page.runs))
-    if wanted.labels:
-        runs = await _matching(gateway, wanted, [each.run for each in runs])
-    is_past = bool(page.runs) and page.runs[-1].created_ms < wanted.since_ms
-    return wire.RunPage(runs, 0 if is_past else page.cursor)
 
 
-async def _matching(
-    gateway: Gateway, wanted: RunFilter, runs: list[bytes]
+async def _with_key(
+    gateway: Gateway, wanted: RunFilter, name: bytes
 ) -> tuple[wire.RunSummary, ...]:
-    found: dict[bytes, wire.RunSummary] = {}
-
-    async def check(run: bytes) -> None:
-        body = wire.RunGet(gateway.namespace, run, whole=bool(wanted.labels))
-        try:
-            details: wire.RunDetails = await gateway.ask(body, slot_of_id(run))
-        except NotFoundError:
-            return
-        summary = details.summary
-        if summary and wanted.admits(summary) and set(wanted.labels) <= set(details.labels):
-            found[run] = summary
-
-    await for_each(runs, check)
-    return tuple(found[run] for run in runs if run in found)
+    run = derived_id(gateway.home(name), gateway.namespace, name, wanted.key)
+    body = wire.RunGet(gateway.namespace, run, whole=True)
+    details: wire.RunDetails = await gateway.ask(body, slot_of_id(run))
+    summary = details.summary
+    if summary and wanted.admits(summary) and set(wanted.labels) <= set(details.labels):
+        return (summary._replace(key=wanted.key, error=short_error(details)),)
+    return ()
 
 
 async def newest(gateway: Gateway, wanted: RunFilter, limit: int) -> list[wire.RunSummary]:

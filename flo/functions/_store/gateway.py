@@ -76,6 +76,12 @@ Target: TypeAlias = Definition | str
 _home = lru_cache(maxsize=4096)(slot_of)
 
 
+def short_error(run: wire.RunDetails) -> bytes:
+    """The error as a listing has it."""
+    is_completed = run.summary is not None and run.summary.state == RunState.COMPLETED
+    return b"" if is_completed else cut_text(run.error, SHORT_ERROR_BYTES_MAX)
+
+
 class Gateway:
     """The way to the cluster; `flo.testing` has one without a server."""
 
@@ -240,8 +246,7 @@ class Gateway:
             return None
         if not set(body.labels).issubset(details.labels):
             return None
-        error = cut_text(details.error, SHORT_ERROR_BYTES_MAX) if body.detailed else b""
-        return run._replace(error=error)
+        return run._replace(error=short_error(details)) if body.detailed else run
 
     async def steps(self, run: bytes, first: tuple[wire.Step, ...], count: int) -> list[wire.Step]:
         """Reads the pages after `first`, up to `count` steps in all."""

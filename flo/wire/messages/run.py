@@ -67,7 +67,7 @@ class Functions(NamedTuple):
 class RunStart(NamedTuple):
     """Starts a run unless it exists. The function must be defined in the run's partition.
 
-    The fields from `key` on are the run's *origin*. A cluster below level 16 drops them.
+    The fields from `idempotency_key` on are its *origin*. A cluster below level 16 drops them.
     """
 
     namespace: bytes
@@ -81,8 +81,8 @@ class RunStart(NamedTuple):
     """Each is `key=value` with the value as JSON. Only a worker with all of them gets the run."""
     version: int = 0
     """Only a worker with at least this version gets the run. The first one sets it to its own."""
-    key: bytes = b""
-    """The idempotency key from which `run` was derived."""
+    idempotency_key: bytes = b""
+    """From which `run` was derived."""
     headers: Headers = ()
     scheduled_ms: int = 0
     """The time that the run stands for, such as a slot of a schedule; 0: the end of its delay."""
@@ -311,7 +311,7 @@ class RunSummary(NamedTuple):
     blocked: bytes = b""
     """Why a delayed run is blocked, if it is."""
     key: bytes = b""
-    """Its idempotency key; only in a `detailed` listing, and in a read of the `whole` run."""
+    """Its idempotency key; a listing has it if `detailed`, a read of steps or news if `whole`."""
     error: bytes = b""
     """The beginning of its latest error; only in a `detailed` listing."""
 

@@ -10,7 +10,7 @@ import pytest
 from flo import App, BulkResult, Context, NotFoundError, RequestTimeoutError, ValidationError
 from flo.functions._search import bulk
 from tests.integration.functions.hotel import Hotel
-from tests.integration.functions.kit import error_of, in_state
+from tests.integration.functions.kit import error_of, in_state, seen
 
 
 @pytest.fixture
@@ -78,6 +78,21 @@ async def test_since_is_inclusive_and_until_is_not(node, client):
     assert await client.runs.list(since=moment, until=late.created_ms) == [middle]
 
 
+async def test_since_finds_a_continued_run_behind_older_ones(node, client, app):
+    @app.function
+    async def loop(ctx: Context) -> None:
+        await ctx.receive("go")
+        ctx.continue_as_new()
+
+    node.serve(app)
+    runs = [await client.start(loop) for _ in range(3)]
+    await node.clock.advance("1m")
+    since = (await runs[-1].status()).created_ms + 30_000
+    await runs[0].send("go")
+    await seen(runs[0], lambda it: it.status.created_ms >= since)
+    assert ids(await client.runs.list(since=since, limit=1)) == [runs[0].id]
+
+
 @pytest.mark.parametrize("verb", ["retry", "cancel"])
 async def test_a_missing_or_wrong_filter_changes_nothing(client, verb):
     await client.action.register("a")
@@ -107,9 +122,9 @@ async def test_a_run_that_fails_again_is_retried_once(
     assert await client.runs.retry(failing, dry_run=True) == BulkResult(8, 0, 0)
     read_page, progress = bulk.read_page, []
 
-    async def after_all_have_failed(*arguments):
+    async def after_all_have_failed(*arguments, **options):
         await asyncio.gather(*map(error_of, runs))
-        return await read_page(*arguments)
+        return await read_page(*arguments, **options)
 
     monkeypatch.setattr(bulk, "read_page", after_all_have_failed)
     done = await client.runs.retry(states=["failed"], on_progress=progress.append)

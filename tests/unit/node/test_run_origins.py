@@ -1,22 +1,26 @@
 """Level 16: a run keeps its key, headers and scheduled time, and listings have a filter."""
 
+from itertools import count
+
 import pytest
 
 from cluster import levels
 from cluster.primitives.runs import listing, posts
+from flo.wire import KvIncr, TxnBegin
 from flo.wire import run_terms as terms
 from flo.wire.errors import ProtocolError
 from flo.wire.messages import run as wire
 from flo.wire.messages.action import ActionInvoke
 from flo.wire.messages.engine import SystemCommit
 from flo.wire.messages.run_ids import parse_id
+from flo.wire.routing import partition_of
 from flo.wire.run_terms import BLOCKED, OF_BLOCKED, Next, Order, RunState
 from tests.support.builds import interpreted_only
 from tests.unit.node import small_cluster
 from tests.unit.node.run_kit import NS, Runs, call
 
 HEADERS = ((b"traceparent", b"00-1-2-01"), (b"empty", b""))
-ORIGIN = {"key": b"order-7", "headers": HEADERS, "scheduled_ms": 1234}
+ORIGIN = {"idempotency_key": b"order-7", "headers": HEADERS, "scheduled_ms": 1234}
 KEPT, DROPPED = tuple(ORIGIN.values()), (b"", (), 0)
 
 
@@ -52,6 +56,13 @@ def by_commit(runs, start):
     runs.ask(wire.Commit(NS, 3, posts=(start,)))
 
 
+def by_transaction(runs, start):
+    key = next(key for key in (b"%d" % n for n in count()) if partition_of(NS, key, 4) == 3)
+    txn = runs.ask(TxnBegin(NS, key)).txn
+    runs.ask(KvIncr(NS, key, txn=txn))
+    assert runs.ask(wire.TxnCommitPosts(NS, txn, (start,))).operations == 1
+
+
 def by_engine(runs, start):
     runs.ask(SystemCommit(NS, 1, posts=(start,)))
 
@@ -64,7 +75,7 @@ def as_child(runs, start):
     runs.report(runs.held(b"parent", 3), steps=(call(start.run),), posts=(start,))
 
 
-WAYS = [directly, by_commit, by_engine, by_report, as_child]
+WAYS = [directly, by_commit, by_transaction, by_engine, by_report, as_child]
 
 
 @pytest.mark.parametrize("way", WAYS)
@@ -123,7 +134,7 @@ def test_an_action_keeps_its_key(runs, key):
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
-        ({"key": bytes(terms.KEY_BYTES_MAX + 1)}, "key of 4096 bytes"),
+        ({"idempotency_key": bytes(terms.KEY_BYTES_MAX + 1)}, "key of 4096 bytes"),
         ({"headers": ((b"a", b""),) * (terms.HEADERS_MAX + 1)}, "number of headers of 33"),
         ({"headers": ((b"a", bytes(4096)),) * 2}, "bytes of headers of 8194"),
         ({"headers": ((b"", b"v"),)}, "headers of 0 bytes"),
@@ -166,9 +177,9 @@ def test_a_listing_filters_by_labels_and_time(runs):
 
 
 def test_a_detailed_listing_has_keys_and_short_errors(runs):
-    runs.start(key=b"failed")
+    runs.start(idempotency_key=b"failed")
     runs.report(runs.take()[0], Next.FAIL, output=b"a" + "ä".encode() * 1000)
-    runs.start(key=b"completed")
+    runs.start(idempotency_key=b"completed")
     runs.report(runs.take()[0], Next.COMPLETE, output=b"result")
     runs.start()
     runs.report(runs.take()[0], Next.RELEASE, outcome=BLOCKED, output=b"why", amount=9000)
@@ -216,3 +227,4 @@ def test_a_deferred_leave_spares_the_call_of_the_next_round(monkeypatch, level, 
     runs.advance(1)
     assert runs.partition(1).look(posts.read_count) == 0
     assert runs.state(child.run) == state
+    runs.audit()

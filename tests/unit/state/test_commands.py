@@ -50,6 +50,7 @@ OF_RUNS = {
     0xF077: (b"n", ((b"k", 0),), ((b"k", None, 0),), POSTS),
     0x1F040: (3, (5, 8, 9), (*POSTS, (0x1F043, b"n", RUN, RUN, 0))),
     0x1F041: (3, 9),
+    0x1F048: (b"n", RUN, b"f", b"input", 0, 10, (), 1, b"key", ((b"name", b"value"),), 99),
 }
 
 ALL: list[Command] = [

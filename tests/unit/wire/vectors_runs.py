@@ -101,8 +101,30 @@ RUNS: dict[str, tuple[Body, Result]] = {
         RedisReplies((b"",)),
     ),
 }
+_ORIGIN = (b"order-7", ((b"traceparent", b"00"),), 1234)
+_LATER_START, _LATER_TASK = run.RunStart(*START[:8], *_ORIGIN), run.Task(*_TASK[:-3], *_ORIGIN)
+_KEYED = _SUMMARY._replace(key=b"order-7")
+WITH_LATER_FIELDS: dict[str, tuple[Body, Result]] = {
+    "run.start later": (_LATER_START, run.RunStarted(False)),
+    "run.take later": (RUNS["run.take"][0], run.Tasks((_LATER_TASK,))),
+    "run.get later": (
+        RUNS["run.get"][0],
+        RUNS["run.get"][1]._replace(summary=_KEYED, headers=_ORIGIN[1], scheduled_ms=1234),
+    ),
+    "run.list later": (
+        run.RunList(NS, 3, b"f", 48, 77, 10, (b"a=1",), 99, 200, True),
+        run.RunPage((_KEYED._replace(error=b"boom"),), 66, True),
+    ),
+    "kv.commit later": (run.Commit(NS, 3, posts=(_LATER_START,)), TxnCommitted(8, 1)),
+    "engine.take later": (
+        RUNS["engine.take"][0],
+        engine.EngineTasks((engine.EngineTask(b"shop", _LATER_TASK),)),
+    ),
+}
+"""Those of level 16."""
 EXAMPLES: dict[str, tuple[Body, Result]] = {
     **RUNS,
+    **WITH_LATER_FIELDS,
     "action.list": (
         action.ActionList(NS, b"a", 10, b"aa"),
         action.ActionPage((action.ActionEntry(b"ab", 2, 500, 3, b"media"),), b"ab"),
