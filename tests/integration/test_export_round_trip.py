@@ -31,6 +31,7 @@ from flo.wire.messages import stream as streams
 from flo.wire.messages.core import KvPut
 from flo.wire.messages.engine_terms import TOPICS
 from flo.wire.messages.export import ImportRows, Kind
+from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.outcomes import Retries
 from flo.wire.messages.run_ids import derived_id
 from flo.wire.routing import slot_of
@@ -144,7 +145,8 @@ async def write_runs(send, rng, namespace, name):
     await send(runs.FunctionDefine(namespace, slot, name, 0, settings, text()))
     for then in rng.sample([each for each in Next if each != Next.GO_ON], 3):
         run, labels = derived_id(slot, namespace, name, bytes([then])), (text(),)
-        await send(runs.RunStart(namespace, run, name, text(), 0, 255, labels))
+        origin = (name, ((labels[0], name),), TIME_MS_MAX)
+        await send(runs.RunStart(namespace, run, name, text(), 0, 255, labels, 0, *origin))
         await send(runs.RunSend(namespace, run, text(), text()))
         worker = text()
         taken = await send(runs.RunTake(namespace, slot, (runs.Served(name),), worker, 1, labels))
@@ -259,7 +261,8 @@ async def target(tmp_path):
 async def test_an_import_has_everything(source, target, medium):
     export = (source / "export").read_bytes()
     assert len({each["type"] for each in comparable(export)}) == 17, "all types of objects"
-    assert any("steps" in each for each in comparable(export))
+    for field in ("steps", "idempotency_key", "headers", "scheduled_ms"):
+        assert any(field in each for each in comparable(export))
     await flo("--host", target, "import", source / medium)
     assert_same(await flo("--host", target, "export"), export)
 
