@@ -1,15 +1,12 @@
 """Every page with the data of a small shop: in light and dark, and on a telephone.
 
-This also takes the pictures of the manual. They go into the directory that FLO_PICTURES names,
-and then the shop works for a minute first, so that the charts have something to show.
+This also takes the pictures of the manual. They go into the directory that FLO_PICTURES names.
 """
 
 import asyncio
 import io
-import math
 import os
 import re
-import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -17,7 +14,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from PIL import Image
-from playwright.async_api import Browser, expect
+from playwright.async_api import Browser, Route, expect
 
 from cluster.testing import EmbeddedCluster
 from flo import (
@@ -80,6 +77,7 @@ async def every_page(console: Console, run: str) -> AsyncIterator[None]:
     """Yields when a page has its data, and last with a dialog open."""
     for path, query, text in [
         ([], {}, "Dead letters in"),
+        ([], {}, "Show the runs"),
         (["queues"], {}, LONG),
         (["queues", "mail"], {"tab": "dead"}, "Send back"),
         (["streams"], {}, LONG),
@@ -121,6 +119,9 @@ async def test_every_page_fits_a_telephone_and_is_legible_in_the_dark(
             contrast, text = await console.page.evaluate(WEAKEST)
             assert contrast >= CONTRAST_MIN, text
         await expect(console.page.locator("body")).to_have_css("background-color", DARK)
+        links = console.page.locator("aside nav a")
+        heights = await links.evaluate_all("all => all.map((each) => each.offsetHeight)")
+        assert len(set(heights)) == 1, "the name of a page is broken into two lines"
 
 
 async def test_every_page_is_legible_and_its_controls_have_names(
@@ -143,12 +144,11 @@ async def test_every_page_is_legible_and_its_controls_have_names(
 
 @asynccontextmanager
 async def customers(client: FloClient) -> AsyncIterator[None]:
-    """Requests whose number rises and falls."""
+    """Requests for the charts."""
 
     async def visit() -> None:
         while not leaving.is_set():
-            count = round(14 + 6 * math.sin(time.monotonic() / 6))
-            visits = (client.kv.incr(f"visits:{number}") for number in range(count))
+            visits = (client.kv.incr(f"visits:{number}") for number in range(14))
             await asyncio.gather(*visits, asyncio.sleep(0.1))
 
     leaving = asyncio.Event()
@@ -158,6 +158,13 @@ async def customers(client: FloClient) -> AsyncIterator[None]:
     finally:
         leaving.set()
         await visiting
+
+
+async def as_if_deployed(route: Route) -> None:
+    """Keeps the directory of the checkout out of a picture's traceback."""
+    answer = await route.fetch()
+    body = (await answer.text()).replace(str(Path(__file__).parent), "/srv")
+    await route.fulfill(response=answer, body=body)
 
 
 async def test_the_pictures_of_the_documentation(
@@ -172,7 +179,7 @@ async def test_the_pictures_of_the_documentation(
         async def take(name: str) -> None:
             path = folder / f"console-{name}.png"
             picture = Image.open(io.BytesIO(await page.screenshot())).convert("RGB")
-            picture.quantize(dither=Image.Dither.NONE).save(path, optimize=True)
+            picture.quantize(64, dither=Image.Dither.NONE).save(path, optimize=True)
             sizes[path.name] = path.stat().st_size
 
         await console.open("queues", "mail", tab="dead")
@@ -190,15 +197,17 @@ async def test_the_pictures_of_the_documentation(
         await page.set_viewport_size(desk["viewport"])
 
         await console.open("runs", state="failed")
-        for at in range(2):
-            await console.rows("Runs").nth(at).get_by_role("checkbox").check()
+        for key in ("order-1041", "order-1042"):
+            await console.rows("Runs").filter(has_text=key).get_by_role("checkbox").check()
         await page.mouse.move(0, 0)
         await take("runs")
 
         await page.emulate_media(color_scheme="dark")
-        await console.open("runs", failed_run)
-        await console.shows("charge_card")
-        await take("run")
+        await page.set_viewport_size({"width": 1180, "height": 790})
+        async with await page.route(f"**/v1/runs/{failed_run}?*", as_if_deployed):
+            await console.open("runs", failed_run)
+            await console.shows('File "/srv/shop.py"')
+            await take("run")
         await page.emulate_media(color_scheme="light")
 
         async with (
@@ -207,9 +216,8 @@ async def test_the_pictures_of_the_documentation(
             nodes.client("visits") as client,
             customers(client),
         ):
+            await page.set_viewport_size({"width": 1180, "height": 900})
             await console.open()
-            if folder != tmp_path:
-                await asyncio.sleep(60)
             await expect(page.locator(".chart dd").first).to_have_text(re.compile("[1-9]"))
             chart = console.main.get_by_role("region", name="Latency")
             await chart.get_by_role("img").press("Home")
@@ -218,6 +226,8 @@ async def test_the_pictures_of_the_documentation(
             await asyncio.to_thread(nodes.stop_node, 2)
             try:
                 await console.shows("Node 2 is unreachable")
+                await console.shows("checkout in namespace shop has")
+                await page.evaluate("scrollTo(0, 0)")
                 await take("overview")
             finally:
                 await asyncio.to_thread(nodes.start_node, 2)

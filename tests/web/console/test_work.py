@@ -194,6 +194,20 @@ async def test_the_overview_leads_to_a_blocked_run_and_to_dead_letters(
     await expect(console.button("Accept step 0")).to_have_count(0)
 
 
+async def test_many_findings_of_one_code_are_shown_on_request(
+    console: Console, client: FloClient, namespace: str
+) -> None:
+    for queue in "abcd":
+        await client.queue.enqueue(queue, "x")
+        (taken,) = (await client.queue.dequeue(queue, 1)).messages
+        await client.queue.nack(queue, [taken.seq], NackOptions(to_dlq=True))
+    await console.open()
+    findings = console.main.get_by_role("listitem").filter(has_text="queue_dead_letters")
+    await expect(findings).to_have_count(2)
+    await console.main.get_by_role("button", name="more advisory finding").click()
+    await expect(findings.filter(has_text=f"namespace {namespace} ")).to_have_count(4)
+
+
 async def test_workers_and_events_lead_to_their_runs(console: Console, client: FloClient) -> None:
     await console.open("workers")
     await console.shows("No workers")

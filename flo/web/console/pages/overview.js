@@ -18,7 +18,7 @@ import {
   Sentence,
   Table,
 } from "../ui.js";
-import { html } from "../vendor/standalone.module.js";
+import { html, useState } from "../vendor/standalone.module.js";
 import { FAILED } from "./run.js";
 import { Work } from "./work.js";
 
@@ -103,13 +103,22 @@ function Subject({ code, names: { namespace, function: name, queue, stream, grou
   return path && link("Show the dead letters", path, { tab: "dead" });
 }
 
+const ALIKE_SHOWN = 2;
+
+/** Dozens of failing functions would push the rest of the page out of sight. */
+const isAmongFirst = ({ code, severity }, at, all) =>
+  severity !== "advisory" || all[at - ALIKE_SHOWN]?.code !== code;
+
 function Findings({ status }) {
+  const [showsAll, setShowsAll] = useState(false);
   const { findings = [], nodes, partition_count: partitions } = status;
   const moving = status.plan?.moving.filter(({ partition }) => partition < partitions).length;
   const worstFirst = (a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity);
   const toneOf = (severity) => (severity === "advisory" ? "warning" : severity);
+  const listed = findings.toSorted(worstFirst).filter(showsAll ? Boolean : isAmongFirst);
+  const hidden = findings.length - listed.length;
   return html`<ul class="findings" aria-label="Findings">
-    ${findings.toSorted(worstFirst).map(
+    ${listed.map(
       ({ code, severity, sentence, advice, ...names }) =>
         html`<li class="alert ${toneOf(severity)}">
           <${Icon} name=${toneOf(severity)} />
@@ -122,6 +131,14 @@ function Findings({ status }) {
           <${Badge} tone=${toneOf(severity)}>${code}<//>
         </li>`,
     )}
+    ${
+      hidden > 0 &&
+      html`<li>
+      <button class="small" onClick=${() => setShowsAll(true)}>
+        Show ${plural(hidden, "more advisory finding")}
+      </button>
+    </li>`
+    }
     ${
       findings.length === 0 &&
       html`<li class="alert good">
