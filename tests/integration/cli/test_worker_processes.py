@@ -54,6 +54,11 @@ def native():
     hold_the_gil_until_fed("fifo")
 
 @app.function(attempts=1, lease="5s")
+async def blocking():
+    note("blocking")
+    pathlib.Path("fifo").read_text()
+
+@app.function(attempts=1, lease="5s")
 async def neighbour():
     note("neighbour")
     while not os.path.exists("go"):
@@ -176,12 +181,13 @@ def call(client, function, value=None):
     return client.start(function, value).result(PATIENCE_S)
 
 
-def test_a_call_that_holds_the_gil_costs_no_run_its_lease(client, start, tmp_path):
+@pytest.mark.parametrize("blocker", ["native", "blocking"])
+def test_code_that_blocks_the_process_costs_no_run_its_lease(client, start, tmp_path, blocker):
     worker = start()
     runs = [client.start("neighbour")]
     worker.pids("neighbour")
-    runs.append(client.start("native"))
-    (pid,) = worker.pids("native")
+    runs.append(client.start(blocker))
+    (pid,) = worker.pids(blocker)
     # A waiting take gets this run, which the blocked process cannot even read.
     runs.append(client.start("whoami"))
     heartbeat_ms = client.worker.list().workers[0].last_heartbeat_ms
