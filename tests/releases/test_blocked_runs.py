@@ -3,7 +3,7 @@
 import asyncio
 import json
 
-from cluster.levels import DEPLOYS
+from cluster.levels import NEWEST
 from flo import App, Context, FloClient
 from tests.integration.functions.kit import PATIENCE_S, in_state, seen
 from tests.releases.upgraded import Upgraded
@@ -70,7 +70,7 @@ async def test_a_run_is_blocked_through_an_upgrade_and_an_old_worker_ends_it(
 
                 cluster.level_wait_s = 0
                 await cluster.restart(1, PRESENT)
-                await cluster.reach(DEPLOYS)
+                await cluster.reach(NEWEST)
                 monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
                 await seen(run, rests)
             await working

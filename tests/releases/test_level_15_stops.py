@@ -2,7 +2,7 @@
 
 import asyncio
 
-from cluster.levels import DEPLOYS
+from cluster.levels import NEWEST
 from cluster.testing import ClockedNode
 from flo import App, Context, FloClient
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
@@ -78,7 +78,7 @@ async def test_a_worker_gets_both_when_the_level_rises(release_0_12, tmp_path, c
             caplog.clear()
             await until(lambda: "needs a cluster at level 15" in caplog.text)
             await cluster.flo("cluster", "upgrade", "--now", "--wait")
-            await cluster.reach(DEPLOYS)
+            await cluster.reach(NEWEST)
             assert await counting.result(PATIENCE_S) == 1
             await late.cancel("no need")
             assert await error_of(late) == "no need"
