@@ -9,6 +9,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING
 
+from cluster.assembly.compact_calls import CompactCalls
 from cluster.assembly.members import Members
 from cluster.assembly.partition_factory import PartitionMaker
 from cluster.assembly.status import NodeDescription
@@ -39,6 +40,7 @@ from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import Compaction
 from cluster.upkeep.lull import Lull
+from cluster.upkeep.reclaiming import Reclaiming
 from cluster.util.clock import Pauses
 from flo._version import full_version
 from flo.wire.status import Ran, Reason, Refusal
@@ -117,6 +119,14 @@ class Assembly:
         self._route(self._serve(), keyring or Keyring())
         self.members.serve(self.router)
         self.backups = Backups(topology, data, devices, self)
+        self.reclaiming = Reclaiming(
+            self.partitions,
+            self.compaction,
+            devices.clock,
+            self.leadership.hand_over,
+            partial(free_bytes, config.data_dir),
+        )
+        CompactCalls(topology, self.partitions, self.reclaiming, self.backups.calls, self.router)
 
     def _assemble(self, levels: Sequence[Level]) -> None:
         """Creates the partitions and their background work."""
@@ -387,9 +397,11 @@ class Assembly:
             self.members.tick()
             self.upgrade.tick()
             has_work = self.compaction.has_work or self.storing.is_behind
+            has_work = has_work or bool(self.reclaiming.left)
             self.lull.tick(self.turns.count, has_work=has_work)
             if not self.lull.spares_tick:
                 self.storing.tick()
+                self.reclaiming.tick()
                 self.compaction.tick()
         except Exception as error:
             # After a failed sync or a bug, the content of the store is uncertain.

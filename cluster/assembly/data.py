@@ -239,8 +239,8 @@ class NodeData:
         )
 
     def state_bytes(self) -> int:
-        """Size of all partitions' states on disk."""
-        return sum(store.used_bytes for store in list(self._stores.values()))
+        """Size of the live data of all partitions."""
+        return sum(store.live_bytes for store in list(self._stores.values()))
 
     def reopen_from_snapshot(self, number: int) -> None:
         """Replaces a state by the newest snapshot, or by nothing if the log has everything; the
@@ -254,6 +254,13 @@ class NodeData:
             if replica is not None:
                 replica.abandon()
             store.discard()
+        snapshots = self.snapshots[number]
+        if snapshots.is_staged:
+            try:
+                self.replicas[number] = self._open_store(number, snapshots.staged_path, moves=True)
+            finally:
+                snapshots.unstage()
+            return
         source = self._begin_anew(number)
         if source is None:
             distrust(state_folder(self._path, number))
@@ -352,7 +359,7 @@ class NodeData:
             )
         return None
 
-    def _open_store(self, number: int, source: Path | None) -> Replica:
+    def _open_store(self, number: int, source: Path | None, *, moves: bool = False) -> Replica:
         path = state_folder(self._path, number)
         try:
             with opening(path):
@@ -361,6 +368,7 @@ class NodeData:
                     map_bytes=_CONTROL_MAP_BYTES if number == CONTROL else self._map_bytes,
                     boot_id=self._boot_id(),
                     source=source,
+                    moves_source=moves,
                     begin_anew=lambda: self._begin_anew(number),
                 )
                 self._stores[number] = store

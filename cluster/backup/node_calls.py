@@ -27,7 +27,7 @@ Tell: TypeAlias = "Callable[[Result], None]"
 Serve: TypeAlias = "Callable[[Any, Tell], None]"
 """Gets the arguments, and tells `(0, ...)` or `refused(...)` once."""
 
-_SINCE: Final = "0.8.0"
+_BACKUPS_NEED: Final = "a backup needs Flo 0.8.0"
 _REASONS: Final[dict[object, Reason]] = {int(each): each for each in Reason}
 
 
@@ -48,10 +48,11 @@ class _NodeCall(Call):
     later release may append more."""
 
     fields: tuple[Shape, ...] = ()
+    needs = ""
 
     def on_result(self, result: Result) -> None:
         if not self.finished:
-            self.finish(_outcome_of(self.forwarded_to, result, self.fields))
+            self.finish(_outcome_of(self.forwarded_to, result, self.fields, self.needs))
 
     def on_not_leader(self, leader: NodeId) -> None:
         if not self.finished:
@@ -73,12 +74,17 @@ class NodeCalls(CallOwner):
         self._node_id = node_id
         self._replicas = replicas
         self._fields: dict[int, tuple[Shape, ...]] = {}
+        self._needs: dict[int, str] = {}
         self._forwarding = forwarding
         self._clock = clock
         self._deadlines = Deadlines()
 
-    def serve(self, code: int, shape: Shape, serve: Serve, *fields: Shape) -> None:
-        """`shape` is that of the arguments, `fields` are those of a success."""
+    def serve(
+        self, code: int, shape: Shape, serve: Serve, *fields: Shape, needs: str = _BACKUPS_NEED
+    ) -> None:
+        """`shape` is that of the arguments, `fields` are those of a success. `needs` names the
+        first release that serves it."""
+        self._needs[code] = needs
         self._fields[code] = fields
         self._forwarding.node_calls[code] = partial(_checked, shape, serve)
 
@@ -97,7 +103,7 @@ class NodeCalls(CallOwner):
         `timeout_s` leaves out the round trip."""
         node, partition = at
         call = _NodeCall(self, partition, code, args, done)
-        call.stale, call.fields = True, self._fields[code]
+        call.stale, call.fields, call.needs = True, self._fields[code], self._needs[code]
         self._deadlines.set(call, self.now() + timeout_s + self.timing.round_trip_s)
         if node == self._node_id:
             call.forwarded_to = node
@@ -144,14 +150,14 @@ def _checked(shape: Shape, serve: Serve, args: tuple[object, ...], tell: Tell) -
         tell((int(Reason.UNKNOWN_OP),))
 
 
-def _outcome_of(node: NodeId, result: Result, fields: tuple[Shape, ...]) -> Outcome:
+def _outcome_of(node: NodeId, result: Result, fields: tuple[Shape, ...], needs: str) -> Outcome:
     code, told = result[0], result[1:]
     if code == 0:
         pairs = zip(fields, told, strict=False)
         if len(told) >= len(fields) and all(shape.allows(each) for shape, each in pairs):
             return result[: 1 + len(fields)]
     elif code == Reason.UNKNOWN_OP:
-        message = f"a backup needs Flo {_SINCE} or newer on node {node}"
+        message = f"{needs} or newer on node {node}"
         return Refusal(Reason.UNKNOWN_OP, Ran.NO, message)
     elif code in _REASONS and told and isinstance(told[0], bytes):
         return Refusal(_REASONS[code], Ran.NO, told[0].decode(errors="replace"))

@@ -63,7 +63,7 @@ class Backups:
         self._dispatcher = parts.dispatcher
         self._rng = devices.rng
         self._control = control_relay(parts.dispatcher)
-        self._calls = calls = NodeCalls(
+        self.calls = calls = NodeCalls(
             topology.node_id, groups, parts.forwarding, devices.clock, parts.timing
         )
         self._digests = Digests(devices)
@@ -101,7 +101,7 @@ class Backups:
 
     def tick(self) -> None:
         self._holds.tick()
-        self._calls.tick()
+        self.calls.tick()
         self._digests.tick()
         self._copies.tick()
 
@@ -140,7 +140,7 @@ class Backups:
         nodes = [
             wire.Reachable(node, address.encode())
             for node, address in topology.client_addresses.items()
-            if self._calls.reaches(node)
+            if self.calls.reaches(node)
         ]
         known = self._directories()
         identity = (topology.cluster_id.encode(), topology.partition_count)
@@ -151,7 +151,7 @@ class Backups:
         with_digests = cast(wire.CutMake, asked.body).with_digests
         token = self._rng.getrandbits(64) | 1
         Cut(
-            self._calls, replicas, token, done, with_digests=with_digests, has_control=has_control
+            self.calls, replicas, token, done, with_digests=with_digests, has_control=has_control
         ).begin()
 
     def _at_node(self, asked: Ask, done: DoneCallback) -> None:
@@ -162,7 +162,7 @@ class Backups:
         op = OP_OF_REQUEST[type(body)]
         kind: Any = op.result
         answered = answering(lambda result: kind(*result[1:]), done)
-        self._calls.ask((body.node, body.partition), op.code, tuple(body), _ANSWER_S, answered)
+        self.calls.ask((body.node, body.partition), op.code, tuple(body), _ANSWER_S, answered)
 
     def _may_hold(self, node: int, number: int) -> bool:
         """Once replicas move, the request may be right although this node knows otherwise."""

@@ -270,6 +270,8 @@ class Vitals(NamedTuple):
     """Those of their functions."""
     affected: tuple[Affected, ...] = ()
     """The worst cases in the partitions that it leads."""
+    compaction_lacks_bytes: int = 0
+    """The free space that it lacks to compact a state."""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""

@@ -41,6 +41,19 @@ def filling(known: Known) -> list[Trouble]:
     ]
 
 
+def no_room_to_compact(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"node {each.node} cannot give the space of deleted data back: a compaction needs"
+            f" {size(each.vitals.compaction_lacks_bytes)} more of free space",
+            f"free space on the disk of node {each.node}; it tries again each minute",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.compaction_lacks_bytes
+    ]
+
+
 def _use(vitals: Vitals) -> str:
     return (
         f"{vitals.data_dir} has {size(vitals.state_bytes)} of state, {size(vitals.log_bytes)} of"

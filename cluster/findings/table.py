@@ -16,7 +16,7 @@ from cluster.findings.access import (
 )
 from cluster.findings.backups import late
 from cluster.findings.cluster_view import Known, Partition
-from cluster.findings.disks import filling, full, no_boot_id, slow_syncs
+from cluster.findings.disks import filling, full, no_boot_id, no_room_to_compact, slow_syncs
 from cluster.findings.functions import (
     DEPLOY_OR_CANCEL,
     RENAME,
@@ -362,6 +362,13 @@ TABLE: tuple[Row, ...] = (
         f"round trips between two nodes have taken more than {DISTANT_MS} ms for a minute",
         distant,
         "if that is not intended, check the network and the load of the nodes",
+    ),
+    Row(
+        "no_room_to_compact",
+        "advisory",
+        "a node lacks the free space to give the space of deleted data back",
+        no_room_to_compact,
+        "free space for two copies of the partition's data",
     ),
     Row(
         "key_file_comment",

@@ -92,7 +92,7 @@ class Leadership:
             if self._lacks_space(number, partition) or partition.log_too_long or disk_is_stuck:
                 if partition.group.is_leader and now >= self._leave_again_at.get(number, 0.0):
                     self._leave_again_at[number] = now + 6 * _STABLE_S
-                    self._hand_over(partition)
+                    self.hand_over(partition)
                 continue
             ready = (
                 preferred != self._node_id
@@ -183,14 +183,14 @@ class Leadership:
             waited_for = [
                 partition
                 for partition in led
-                if self._hand_over(partition, ends_transactions=not may_wait)
+                if self.hand_over(partition, ends_transactions=not may_wait)
             ]
             if not waited_for:
                 return
             await asyncio.sleep(_POLL_S)
             now = self._clock.monotonic()
 
-    def _hand_over(self, partition: "LocalPartition", *, ends_transactions: bool = True) -> bool:
+    def hand_over(self, partition: "LocalPartition", *, ends_transactions: bool = True) -> bool:
         """Starts a transfer if possible, and returns whether there is a peer to take over. With
         `ends_transactions`, open transactions are lost."""
         group = partition.group

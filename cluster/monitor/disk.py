@@ -11,13 +11,13 @@ from cluster.findings.disks import SLOW_SYNC_S
 from cluster.gate.counts import BOUNDS_S
 from cluster.storage.files import free_bytes
 from cluster.storage.lmdb_store import LmdbStore
+from cluster.upkeep.space import space_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from cluster.findings.cluster_view import Vitals
     from cluster.monitor.sources import Sources
-    from cluster.partition.partition import Partition
 
 EVERY_S = 60.0
 _LOOKS_MIN, _LOOKS_MAX = 15, 60
@@ -26,12 +26,6 @@ _PEAK_OF = 3
 _SLOW_LOOKS = 3
 """Intervals in a row with slow syncs that make a finding: a backup or a busy moment does not."""
 _FIRST_SLOW_BUCKET = BOUNDS_S.index(SLOW_SYNC_S) + 1
-
-
-def state_bytes(partition: "Partition") -> int:
-    """0 for a stopped replica, whose store another thread may be replacing."""
-    store = partition.replica.backing
-    return store.used_bytes if not partition.broken and isinstance(store, LmdbStore) else 0
 
 
 def full_in_s(looks: "Sequence[tuple[float, int]]") -> int:
@@ -75,6 +69,9 @@ class DiskWatch:
     def look(self, now: float, vitals: "Vitals") -> "Vitals":
         """`vitals` with what is new about the disk."""
         self._was_stuck = self._was_stuck or self._sources.parts.turns.disk_is_stuck
+        vitals = vitals._replace(
+            compaction_lacks_bytes=self._sources.parts.reclaiming.lacking_bytes
+        )
         if now < self._next_look:
             return vitals
         self._next_look = now + EVERY_S
@@ -86,7 +83,7 @@ class DiskWatch:
             data_dir=str(self._folder).encode(errors="backslashreplace").decode(),
             device=self._device,
             free_bytes=free or 0,
-            state_bytes=sum(state_bytes(each) for each in partitions),
+            state_bytes=sum(space_of(each).state_bytes for each in partitions),
             log_bytes=self._sources.data.wal.bytes_in_use,
             snapshot_bytes=self.snapshot_bytes(),
             full_in_s=full_in_s(list(self._free)),

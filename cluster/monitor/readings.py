@@ -7,12 +7,12 @@ from cluster.assembly.status import build
 from cluster.findings.cluster_view import ENGINE_DOWN
 from cluster.findings.table import TABLE
 from cluster.gate.counts import DOORS
-from cluster.monitor.disk import state_bytes
 from cluster.monitor.labels import text_of
 from cluster.monitor.table import METRICS, Series
 from cluster.primitives.runs.posts import read_count
 from cluster.primitives.runs.record import COMPLETED
 from cluster.storage.files import free_bytes
+from cluster.upkeep.space import space_of
 from flo._version import full_version
 from flo.wire.run_terms import RunState
 
@@ -87,7 +87,9 @@ def read_partitions(sources: "Sources", into: Readings) -> None:
         waits = (float(load.answered), load.waited_s)
         into.series["flo_partition_wait_seconds"].append((labels, waits))
         if not partition.broken:
-            into.add("flo_state_bytes", labels, state_bytes(partition))
+            space = space_of(partition)
+            into.add("flo_state_bytes", labels, space.state_bytes)
+            into.add("flo_state_live_bytes", labels, space.live_bytes)
         if leads:
             into.add("flo_partition_posts", labels, partition.look(read_count) or 0)
             for node, (sent, size) in partition.transfer.sent.items():

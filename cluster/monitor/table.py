@@ -82,6 +82,7 @@ METRICS: tuple[Metric, ...] = (
         "Writes of runs and outboxes that wait for another partition, at the leader",
     ),
     Metric("flo_state_bytes", "gauge", _PARTITION, "Size of the state on disk"),
+    Metric("flo_state_live_bytes", "gauge", _PARTITION, "The part of the state that holds data"),
     Metric(
         "flo_copy_progress_ratio",
         "gauge",

@@ -330,6 +330,11 @@ class SnapshotTransfer:
         return self._sender.needed_from
 
     @property
+    def is_active(self) -> bool:
+        """Whether a snapshot is being sent or received, or waits to be installed."""
+        return self.needed_from is not None or self.received != (0, 0)
+
+    @property
     def received(self) -> tuple[int, int]:
         """See `SnapshotReceiver.progress`."""
         return self._receiver.progress

@@ -163,8 +163,8 @@ class LmdbStore:
     `boot_id` is the result of `read_boot_id`; with None, only content from a clean stop is kept.
     Other content is replaced, with a warning in the log, by what `begin_anew` returns: a file from
     `copy_to`, or None for an empty store. If it raises, nothing is deleted. `source` is such a file
-    that replaces any content. Raises OSError, and `CorruptState` when files that should be intact
-    are not.
+    that replaces any content; with `moves_source` it is moved, not copied. Raises OSError, and
+    `CorruptState` when files that should be intact are not.
     """
 
     def __init__(
@@ -174,12 +174,13 @@ class LmdbStore:
         map_bytes: int = MAP_BYTES,
         boot_id: str | None,
         source: Path | None = None,
+        moves_source: bool = False,
         begin_anew: Callable[[], Path | None] = _nothing,
     ) -> None:
         self.path = Path(path)
         self._file = self.path / "data.mdb"
         self._trust = Trust(self.path, boot_id)
-        self._trust.prepare(source, begin_anew)
+        self._trust.prepare(source, begin_anew, moves_source=moves_source)
         self.lacked_boot_id = self._trust.lacked_boot_id
         is_new = not self._file.exists() or not self._file.stat().st_size
         try:
@@ -208,6 +209,7 @@ class LmdbStore:
                 raise CorruptState(f"{path}: {failure}; remove this replica's state") from failure
             raise
         self._reader: _Reader | None = None
+        self._live_bytes: int | None = None
 
     def read(self) -> AbstractContextManager[LmdbReadTransaction]:
         """The last committed state; all reads until the next commit share one LMDB transaction."""
@@ -224,6 +226,16 @@ class LmdbStore:
     def used_bytes(self) -> int:
         """Size of the content on disk."""
         return (self._env.info()["last_pgno"] + 1) * self._env.stat()["psize"]
+
+    @property
+    def live_bytes(self) -> int:
+        """Size of the pages that hold data."""
+        if self._live_bytes is None:
+            try:
+                self._live_bytes = self._tables.live_bytes()
+            except lmdb.Error:  # A read or a write of the damaged table reports it.
+                return self.used_bytes
+        return self._live_bytes
 
     def copy_to(self, descriptor: int) -> None:
         """Writes the last committed state to a file, without free pages; callable in any thread.
@@ -274,6 +286,7 @@ class LmdbStore:
         """Called by a write transaction before it begins."""
         self._trust.revoke()
         self.end_write()
+        self._live_bytes = None
         # Not at the start: the store of an earlier release must open on a full disk too.
         if self._tables.lacking():
             try:

@@ -35,6 +35,15 @@ class Tables:
         for table in self.lacking():
             self.databases[table] = self.env.open_db(_name(table))
 
+    def live_bytes(self) -> int:
+        """Size of the pages of all tables."""
+        with self.env.begin() as txn:
+            stats = [txn.stat(each) for each in self.databases if each is not None]
+        pages = [
+            each["branch_pages"] + each["leaf_pages"] + each["overflow_pages"] for each in stats
+        ]
+        return sum(pages) * self.env.stat()["psize"]
+
     def _find(self, table: Table) -> lmdb._Database | None:
         try:
             return self.env.open_db(_name(table), create=False)

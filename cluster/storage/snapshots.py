@@ -13,25 +13,22 @@ from __future__ import annotations
 
 import os
 import re
-from contextlib import suppress
 from hashlib import blake2b
-from threading import Thread
+from shutil import copyfile
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from cluster.state.errors import CorruptState
 from cluster.state.machine import read_applied_index, read_level
 from cluster.storage.files import NO_SPACE, sync_path
+from cluster.storage.freeing import close_file, delete_file
 from cluster.storage.lmdb_store import read_copy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from io import FileIO
     from pathlib import Path
 
 _DIGEST_BYTES = 16
 _READ_BYTES = 1 << 20
-LARGE_BYTES = 4 << 20
-"""Freeing a smaller file takes a few milliseconds at most."""
 _UNFINISHED = ".tmp"
 _NAME = re.compile(r"^(\d{1,20})-(\d{1,20})-([0-9a-f]{32})\.snapshot$")
 
@@ -122,6 +119,19 @@ class Snapshots(Protocol):
         """Starts to receive a snapshot. Raises OSError."""
         ...
 
+    @property
+    def is_staged(self) -> bool:
+        """Whether a copy of the newest snapshot is ready to become the state."""
+        ...
+
+    def stage(self) -> None:
+        """Makes that copy. Blocks. Raises OSError and SnapshotDamaged."""
+        ...
+
+    def unstage(self) -> None:
+        """Deletes that copy, if there is one."""
+        ...
+
 
 def ignore_level(_level: int) -> None:
     """For snapshots outside of a data directory, which no older program can open."""
@@ -142,6 +152,8 @@ class DiskSnapshots:
     ) -> None:
         self.folder = folder
         self.note_level = note_level
+        self.is_staged = False
+        self.staged_path = folder / f"staged{_UNFINISHED}"
         self._copy_state = copy_state
         _create_folder(folder)
         for path in folder.glob(f"*{_UNFINISHED}"):
@@ -174,6 +186,19 @@ class DiskSnapshots:
     def receive(self, info: SnapshotInfo) -> FileIncoming:
         return FileIncoming(self, self.folder / f"incoming{_UNFINISHED}", info)
 
+    def stage(self) -> None:
+        source = self.verified_path()
+        try:
+            copyfile(source, self.staged_path)
+        except OSError as error:
+            self.unstage()
+            raise _named(error, self.staged_path) from error
+        self.is_staged = True
+
+    def unstage(self) -> None:
+        self.is_staged = False
+        delete_file(self.staged_path)
+
     def path_of(self, info: SnapshotInfo) -> Path:
         return self.folder / f"{info.last_index}-{info.last_term}-{info.digest.hex()}.snapshot"
 
@@ -190,6 +215,7 @@ class DiskSnapshots:
 
     def adopt(self, path: Path, info: SnapshotInfo) -> None:
         """Renames a synced file to make it the newest snapshot, and deletes older ones."""
+        self.unstage()
         path.rename(self.path_of(info))
         sync_path(self.folder)
         self.latest = info
@@ -214,7 +240,7 @@ class FileCopy:
         return info
 
     def discard(self) -> None:
-        _delete(self._path)
+        delete_file(self._path)
 
 
 class FileSource:
@@ -228,7 +254,7 @@ class FileSource:
         return os.pread(self._file.fileno(), count, offset)
 
     def close(self) -> None:
-        _close(self._file)
+        close_file(self._file)
 
 
 class FileIncoming:
@@ -269,32 +295,7 @@ class FileIncoming:
 
     def discard(self) -> None:
         self._file.close()
-        _delete(self.path)
-
-
-def _close(file: FileIO) -> None:
-    """Closes a file without blocking the event loop.
-
-    The last close of a deleted file frees its space, which takes most of a second for a gigabyte.
-    """
-    if not file.closed:
-        told = os.fstat(file.fileno())
-        if not told.st_nlink and told.st_size >= LARGE_BYTES:
-            Thread(target=file.close, name="flo-free", daemon=True).start()
-        else:
-            file.close()
-
-
-def _delete(path: Path) -> None:
-    """Removes the name of a file at once, and leaves its space to `_close`."""
-    held: FileIO | None = None
-    with suppress(OSError):
-        held = path.open("rb", buffering=0)
-    try:
-        path.unlink(missing_ok=True)
-    finally:
-        if held is not None:
-            _close(held)
+        delete_file(self.path)
 
 
 def _parse(path: Path) -> SnapshotInfo | None:

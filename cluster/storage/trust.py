@@ -16,10 +16,11 @@ import logging
 import os
 import resource
 from contextlib import contextmanager, suppress
-from shutil import copyfile
+from shutil import copyfile, move
 from typing import TYPE_CHECKING
 
 from cluster.storage.files import SyncFailed, sync_path
+from cluster.storage.freeing import delete_file
 from flo._util.system import IS_LINUX
 
 if TYPE_CHECKING:
@@ -77,7 +78,13 @@ class Trust:
         self.lacked_boot_id = False
         """Whether content was discarded only because the boot id cannot be read."""
 
-    def prepare(self, source: Path | None, begin_anew: Callable[[], Path | None]) -> None:
+    def prepare(
+        self,
+        source: Path | None,
+        begin_anew: Callable[[], Path | None],
+        *,
+        moves_source: bool = False,
+    ) -> None:
         """Before LMDB opens: replaces content that may not be intact, and records the boot id.
 
         `begin_anew` returns what replaces it, None for nothing; if it raises, the content stays. If
@@ -104,7 +111,7 @@ class Trust:
                 _log.warning("%s: %s; emptied, to be rebuilt", self._path, why)
                 self._remove_content()
         if source is not None:
-            self._replace_by(source)
+            self._replace_by(source, moves=moves_source)
         # Only now: if a crash comes earlier, the old content must not seem to be from this boot.
         if source is not None or not same_boot:
             _write_synced(self._boot, self._boot_id or "")
@@ -138,11 +145,16 @@ class Trust:
             return f"the disk has lost writes: {error}"
         return None
 
-    def _replace_by(self, source: Path) -> None:
+    def _replace_by(self, source: Path, *, moves: bool) -> None:
         self.revoke()
         self._boot.unlink(missing_ok=True)
+        if moves:  # Nothing waits for its space.
+            delete_file(self._content[0])
         self._remove_content()
-        copyfile(source, self._content[0])
+        if moves:
+            move(source, self._content[0])
+        else:
+            copyfile(source, self._content[0])
 
     def _read_boot(self) -> str | None:
         try:

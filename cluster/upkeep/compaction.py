@@ -156,6 +156,23 @@ class Compaction:
             self._next_look = 0.0
         return may_work
 
+    def stage(self, partition: int) -> bool:
+        """Has the newest snapshot copied for `reinstall`, unless another job is running; false if a
+        job has just failed there."""
+        may_work = self._may_work_on(partition)
+        if may_work and not self._busy and not self._stopped:
+            self._run(self._partitions[partition].snapshots.stage, lambda _: None, partition)
+        return may_work
+
+    def reinstall(self, partition: int) -> None:
+        """Replaces a state by its own newest snapshot. No snapshot may be arriving for it."""
+        self._partitions[partition].retire(INSTALLING)
+        self._installing[partition] = self._wal.lsn
+        self._request_turn(partition)
+
+    def installs(self, partition: int) -> bool:
+        return partition in self._installing
+
     def uses(self, partition: int) -> bool:
         """Whether a job of the other thread works on a replica."""
         return self._busy and self._busy_with == partition

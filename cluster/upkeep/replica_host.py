@@ -12,7 +12,7 @@ class ReplicaHost(Protocol):
         ...
 
     def state_bytes(self) -> int:
-        """Size of all partitions' states on disk."""
+        """Size of the live data of all partitions."""
         ...
 
     def reopen_from_snapshot(self, partition: int) -> None:

@@ -353,6 +353,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: round trips between two nodes have taken more than 100 ms for a minute"
           description: "Run `flo doctor`. To do: if that is not intended, check the network and the load of the nodes."
+      - alert: FloNoRoomToCompact
+        expr: max by (job, code) (flo_findings{code="no_room_to_compact"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node lacks the free space to give the space of deleted data back"
+          description: "Run `flo doctor`. To do: free space for two copies of the partition's data."
       - alert: FloKeyFileComment
         expr: max by (job, code) (flo_findings{code="key_file_comment"}) > 0
         for: 5m

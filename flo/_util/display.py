@@ -1,4 +1,4 @@
-"""Turns users' text, times and durations into text that is safe and short on a terminal."""
+"""Turns users' text, times, durations and sizes into text that is safe and short on a terminal."""
 
 import logging
 import re
@@ -57,3 +57,7 @@ def moment(at_ms: int) -> str:
     """The local time, and how far it is from now."""
     local = datetime.fromtimestamp(at_ms // 1000).astimezone()
     return f"{local:%Y-%m-%d %H:%M:%S %Z} ({relative(at_ms)})"
+
+
+def size(nbytes: int) -> str:
+    return f"{nbytes / (1 << 20):,.1f} MiB" if nbytes >> 20 else f"{-(-nbytes // 1024)} KiB"

@@ -42,7 +42,7 @@ OTHER_COMMANDS = {
     "": "bench chaos import node restore up",
     "action": "delete invoke register",
     "backup": "create follow forget",
-    "cluster": "drain rebalance remove set",
+    "cluster": "compact drain rebalance remove set",
     "event": "emit",
     "key": "create remove require",
     "kv": "begin commit delete incr jdel jset persist rollback set touch",

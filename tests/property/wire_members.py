@@ -14,6 +14,7 @@ _OWN = {
         st.booleans(),
     ),
     members.MembersRead: (),
+    members.NodeCompact: (st.integers(1, members.NODE_ID_MAX), st.booleans()),
 }
 
 V1_ONLY = st.one_of([st.builds(kind, *fields) for kind, fields in _OWN.items()])

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from cluster.raft.types import NodeId
+from cluster.upkeep.space import Space
 from tests.simulation.devices import RIGHT_OFFSET_MS, flip_bit
 from tests.simulation.node import SimNode
 from tests.simulation.releases import NEXT, PRESENT
@@ -276,6 +277,14 @@ def _snapshot_is_damaged(world: World) -> None:
 # --- the operator ---
 
 
+def _compact(world: World) -> None:
+    if (node := victim(world)).runs:
+        reclaiming = node.parts.reclaiming
+        space_of, reclaiming.space_of = reclaiming.space_of, lambda _: Space(1 << 30)
+        reclaiming.compact_all()
+        reclaiming.space_of = space_of
+
+
 def _hand_over(world: World) -> None:
     target = _node(world).node_id
     for node in world.nodes.values():
@@ -344,4 +353,6 @@ FAULTS_OF_EVENTS = [
     Fault("clocks set right", 3, set_clocks_right, is_mild=True),
 ]
 assert sum(fault.weight for fault in FAULTS_OF_EVENTS) < 1000
-BY_NAME = {fault.name: fault for fault in FAULTS_OF_EVENTS}
+COMPACTION = Fault("compaction", 0, _compact)
+"""In no plan by chance: `test_compactions.py` adds it."""
+BY_NAME = {fault.name: fault for fault in (*FAULTS_OF_EVENTS, COMPACTION)}

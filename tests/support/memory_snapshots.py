@@ -26,6 +26,7 @@ class MemorySnapshots:
         self.note_level = note_level
         self.latest: SnapshotInfo | None = None
         self.content = b""
+        self.is_staged = False
         self.failures = 0
         """Number of next operations that fail because the disk is full."""
         self.flips = 0
@@ -43,9 +44,17 @@ class MemorySnapshots:
         self.use_disk()
         return MemoryIncoming(self, info)
 
+    def stage(self) -> None:
+        self.use_disk()
+        self.is_staged = True
+
+    def unstage(self) -> None:
+        self.is_staged = False
+
     def adopt(self, info: SnapshotInfo, content: bytes) -> None:
         """Makes this the newest snapshot."""
         self.latest, self.content = info, content
+        self.is_staged = False
 
     def use_disk(self) -> None:
         """Raises OSError if a failure was injected."""
@@ -55,6 +64,7 @@ class MemorySnapshots:
 
     def restored(self) -> MemoryStore:
         """A store with the content of the newest snapshot."""
+        self.is_staged = False
         return MemoryStore.from_dump(self.content)
 
 

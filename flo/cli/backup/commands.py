@@ -12,10 +12,10 @@ from flo._backup.recorder import Recorder
 from flo._backup.source import Source
 from flo._backup.target import Target
 from flo._rpc.endpoints import parse_endpoints
-from flo._util.display import escaped, moment
+from flo._util.display import escaped, moment, size
 from flo._util.system import on_stop_signals
 from flo.cli.backup.reading import check, list_sets
-from flo.cli.backup.shared import DIRECTORY, Meter, failures, size, warn
+from flo.cli.backup.shared import DIRECTORY, Meter, failures, warn
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.groups import Group

@@ -15,8 +15,8 @@ from flo._backup.checking import Checker
 from flo._backup.files import Advance, BackupError, DamagedError
 from flo._backup.manifests import time_of
 from flo._backup.sets import chain_to, choose, finished_sets, is_lost
-from flo._util.display import moment
-from flo.cli.backup.shared import DIRECTORY, Meter, at_option, fail, failures, size, warn
+from flo._util.display import moment, size
+from flo.cli.backup.shared import DIRECTORY, Meter, at_option, fail, failures, warn
 from flo.cli.common import output
 from flo.cli.common.settings import Settings, global_options, pass_settings
 

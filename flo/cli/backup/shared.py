@@ -86,10 +86,6 @@ def at_option(command: _C) -> _C:
     )(command)
 
 
-def size(nbytes: int) -> str:
-    return f"{nbytes / _MIB:,.1f} MiB" if nbytes >= _MIB else f"{-(-nbytes // 1024)} KiB"
-
-
 class Meter:
     """Shows the bytes that are done until its block ends; `advance` counts them."""
 

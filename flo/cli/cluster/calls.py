@@ -22,12 +22,12 @@ NODE_TIMEOUT_MS = 2000
 
 async def change(client: FloClient, order: MembersChange) -> MembersChanged:
     """Raises FloError."""
-    return cast("MembersChanged", await _call(client, order, None))
+    return cast("MembersChanged", await call(client, order, None))
 
 
 async def read(client: FloClient, timeout_ms: float | None = None) -> MembersState:
     """Raises FloError."""
-    return cast("MembersState", await _call(client, MembersRead(), timeout_ms))
+    return cast("MembersState", await call(client, MembersRead(), timeout_ms))
 
 
 async def read_at(client: FloClient, address: str, timeout_ms: float) -> MembersState | None:
@@ -39,7 +39,7 @@ async def read_at(client: FloClient, address: str, timeout_ms: float) -> Members
     return None
 
 
-async def _call(client: FloClient, body: MemberBody, timeout_ms: float | None) -> object:
+async def call(client: FloClient, body: MemberBody, timeout_ms: float | None) -> object:
     """During an upgrade, the node that the client asks first may be of an earlier release."""
     caller = client._open_caller()
     try:

@@ -9,6 +9,7 @@ from flo.cli.cluster import changes as cluster_changes
 from flo.cli.cluster import overview
 from flo.cli.cluster import steps as cluster_steps
 from flo.cli.cluster.calls import NODE_TIMEOUT_MS as NODE_TIMEOUT_MS
+from flo.cli.cluster.compact import compact
 from flo.cli.cluster.overview import Object, Partition, Replica, Views
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
@@ -42,7 +43,7 @@ def cluster_group() -> None:
     """
 
 
-for _command in cluster_changes.COMMANDS:
+for _command in (*cluster_changes.COMMANDS, compact):
     cluster_group.add_command(_command)
 
 

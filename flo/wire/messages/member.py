@@ -91,8 +91,26 @@ class MembersState(NamedTuple):
     """Why `level` is below `newest_level`; empty if it is not."""
 
 
-MemberBody: TypeAlias = MembersChange | MembersRead
-MemberResult: TypeAlias = MembersChanged | MembersState
+class NodeCompact(NamedTuple):
+    """Asks a node for the size of its files, through any node. The answer does not wait."""
+
+    node: int
+    begins: bool = False
+    """It begins to compact its states, unless it is doing so."""
+
+
+class NodeSpace(NamedTuple):
+    disk_bytes: int
+    """Of states and snapshots."""
+    live_bytes: int
+    left: int
+    """The states that it has yet to compact."""
+    problem: bytes
+    """Why it has left one out; empty if it has not."""
+
+
+MemberBody: TypeAlias = MembersChange | MembersRead | NodeCompact
+MemberResult: TypeAlias = MembersChanged | MembersState | NodeSpace
 
 
 def zone_problem(zone: str) -> str | None:

@@ -26,6 +26,7 @@ from tests.access import test_findings as of_access
 from tests.integration.engine.loop_kit import Runs, inject
 from tests.integration.kit import eventually
 from tests.integration.monitor import test_backups as of_backups
+from tests.integration.monitor import test_compaction as of_compaction
 from tests.integration.monitor import test_members as of_members
 from tests.integration.monitor.watched import ACTING, Watched, repeating
 from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
@@ -34,7 +35,13 @@ from tests.support.waiting import until
 
 
 def test_every_row_has_its_test() -> None:
-    tests = {*globals(), *vars(of_access), *vars(of_backups), *vars(of_members)}
+    tests = {
+        *globals(),
+        *vars(of_access),
+        *vars(of_backups),
+        *vars(of_members),
+        *vars(of_compaction),
+    }
     assert not [row.code for row in TABLE if f"test_{row.code}" not in tests]
 
 

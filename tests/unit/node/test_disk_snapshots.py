@@ -17,10 +17,10 @@ from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
 from cluster.storage import trust
+from cluster.storage.freeing import LARGE_BYTES
 from cluster.storage.lmdb_store import LmdbStore, read_copy
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import (
-    LARGE_BYTES,
     DiskSnapshots,
     FileCopy,
     SnapshotDamaged,

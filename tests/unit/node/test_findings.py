@@ -248,6 +248,11 @@ CASES = [
         "slow_syncs",
         "7 % of the syncs of node 3 take more than 100 ms, on sda1 with /data",
     ),
+    (
+        _nodes(vitals=Vitals(compaction_lacks_bytes=5 << 20)),
+        "no_room_to_compact",
+        "node 3 cannot give the space",
+    ),
     (_nodes(vitals=Vitals(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),
     (
         _nodes(vitals=Vitals(engine_failures=3, engine_ending="was killed by SIGSEGV")),

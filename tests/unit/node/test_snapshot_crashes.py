@@ -18,6 +18,7 @@ from cluster.state.errors import CorruptState
 from cluster.upkeep.compaction import restore_point
 from tests.support.snapshot_crashes import (
     BOOT,
+    HALF_REPLACED,
     NEW,
     NEXT_BOOT,
     OLD,
@@ -121,6 +122,41 @@ def test_crash_at_every_point_of_an_install_leaves_the_old_state_or_the_new(
         index, digest = recovered(path, AFTER[crash])
         assert index == (OLD if name in old else NEW), name
         assert digest == right[index], name
+
+
+@pytest.mark.parametrize("crash", AFTER)
+def test_crash_at_every_point_of_shrinking_a_state_loses_nothing(disk, tmp_path, crash):
+    crashes = Crashes(disk, tmp_path)
+    disk.write(OLD)
+    disk.snapshot()
+    disk.write(NEW)
+    disk.store()
+    snapshots = disk.data.snapshots[0]
+    snapshots.stage()
+    crashes.here("staged in part", lambda path: cut(only(path, "staged.tmp")))
+    crashes.here("staged")
+    for name, change in HALF_REPLACED.items():
+        crashes.here(name, change)
+    staged = snapshots.staged_path.stat().st_ino
+    disk.data.reopen_from_snapshot(0)
+    assert (disk.replica_index, only(disk.path, "data.mdb").stat().st_ino) == (OLD, staged)
+    crashes.here("state replaced")
+    right = digests(tmp_path, NEW)[NEW]
+    for name, path in crashes.points:
+        if crash != "process":
+            rolled_back(path, Random(name))
+        assert recovered(path, AFTER[crash]) == (NEW, right), name
+
+
+def test_a_newer_snapshot_outdates_the_staged_copy(disk):
+    disk.write(OLD)
+    disk.snapshot()
+    disk.data.snapshots[0].stage()
+    disk.write(NEW)
+    disk.snapshot()
+    assert not list(disk.path.rglob("*.tmp"))
+    disk.data.reopen_from_snapshot(0)
+    assert disk.replica_index == NEW
 
 
 def test_received_snapshot_leaves_entries_that_agree_with_it_in_the_log(

@@ -14,4 +14,5 @@ EXAMPLES = {
         members.MembersRead(),
         members.MembersState(True, (_NODE,), (_STEP,), (1, 2), 1, 13, 14, 14, False, "in 5 s"),
     ),
+    "cluster.compact": (members.NodeCompact(2, True), members.NodeSpace(900, 300, 1, b"why")),
 }

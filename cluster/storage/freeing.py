@@ -1,0 +1,40 @@
+"""Deletes large files without blocking the caller."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from threading import Thread
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from io import FileIO
+    from pathlib import Path
+
+LARGE_BYTES = 4 << 20
+"""Freeing a smaller file takes a few milliseconds at most."""
+
+
+def close_file(file: FileIO) -> None:
+    """Closes a file without blocking the event loop.
+
+    The last close of a deleted file frees its space, which takes most of a second for a gigabyte.
+    """
+    if not file.closed:
+        told = os.fstat(file.fileno())
+        if not told.st_nlink and told.st_size >= LARGE_BYTES:
+            Thread(target=file.close, name="flo-free", daemon=True).start()
+        else:
+            file.close()
+
+
+def delete_file(path: Path) -> None:
+    """Removes the name of a file at once, and leaves its space to `close_file`."""
+    held: FileIO | None = None
+    with suppress(OSError):
+        held = path.open("rb", buffering=0)
+    try:
+        path.unlink(missing_ok=True)
+    finally:
+        if held is not None:
+            close_file(held)

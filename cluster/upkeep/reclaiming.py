@@ -1,0 +1,207 @@
+"""Gives the space of deleted data back to the file system.
+
+LMDB reuses free pages, but never shortens its file. So a state that has shrunk is replaced by a new
+snapshot, which has no free pages, and the log's later entries are applied again. The replica serves
+while the snapshot and its copy are written. It stops only for a rename, after it has handed its
+leadership over. A crash at any step leaves the old state, or the snapshot and the log.
+"""
+
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from cluster.findings.rows import size
+from cluster.upkeep.space import Space, space_of
+
+if TYPE_CHECKING:
+    from cluster.partition.partition import Partition
+    from cluster.upkeep.compaction import Compaction
+    from cluster.util.clock import Clock
+
+logger = logging.getLogger("flo.snapshot")
+
+SHRUNK_FOR_S: Final = 15.0
+NODE_BYTES_MIN: Final = 64 << 20
+"""What a node's states must have lost together before it compacts them unasked."""
+STATE_BYTES_MIN: Final = 1 << 20
+"""No state is compacted for less."""
+_ASKED_SHARE: Final = 20
+"""On request, one of so many bytes of a state must be free."""
+_SPARE_BYTES: Final = 64 << 20
+"""Left to the log, beside the two copies."""
+_LOOK_EVERY_S: Final = 1.0
+_RETRY_S: Final = 60.0
+_DRAIN_S: Final = 1.0
+"""For open transactions to end."""
+_SWITCH_S: Final = 15.0
+"""For another replica to lead, and for backups and transfers to end."""
+
+
+class _Work:
+    """The compaction of one replica."""
+
+    def __init__(self, partition: "Partition", state_bytes: int) -> None:
+        self.partition = partition
+        self.state_bytes = state_bytes
+        self.index = partition.replica.applied_index
+        self.staged_at: float | None = None
+        self.is_handing_over = False
+        self.is_retired = False
+
+
+class Reclaiming:
+    """Compacts one state at a time. Call `tick` often; it does not block.
+
+    `hand_over` begins a transfer of leadership, and returns whether any replica can take it.
+    """
+
+    def __init__(
+        self,
+        partitions: "dict[int, Partition]",
+        compaction: "Compaction",
+        clock: "Clock",
+        hand_over: "Callable[[Partition], bool]",
+        free_bytes: Callable[[], int | None],
+    ) -> None:
+        self.space_of: Callable[[Partition], Space] = space_of
+        self.free_bytes = free_bytes
+        self.problem = ""
+        """Why a state was left as it is, since the last round began."""
+        self.lacking_bytes = 0
+        """How much more free space that state needs, if that is the reason."""
+        self._partitions = partitions
+        self._compaction = compaction
+        self._clock = clock
+        self._hand_over = hand_over
+        self._peaks: dict[int, int] = {}
+        """The most live bytes of each state. Pages that overwrites keep reusing are no loss."""
+        self._shrunk_at: dict[int, float] = {}
+        self._queue: list[int] = []
+        self._work: _Work | None = None
+        self._look_at = 0.0
+        self._retry_at = 0.0
+
+    @property
+    def left(self) -> int:
+        """The states that wait or are being compacted."""
+        return len(self._queue) + (self._work is not None)
+
+    def compact_all(self) -> None:
+        """Begins a round with every state that is worth it, unless one is under way."""
+        if not self.left:
+            spaces = {number: self.space_of(each) for number, each in self._partitions.items()}
+            self._begin_round([number for number, each in spaces.items() if _has_waste(each)])
+
+    def tick(self) -> None:
+        now = self._clock.monotonic()
+        if now >= self._look_at:
+            self._look_at = now + _LOOK_EVERY_S
+            self._look(now)
+        if self._work is None and self._queue:
+            self._begin(self._queue.pop(0))
+        if self._work is not None:
+            self._go_on(self._work, now)
+
+    def _look(self, now: float) -> None:
+        shrunk_at: dict[int, float] = {}
+        lost = 0
+        for number, partition in self._partitions.items():
+            space = self.space_of(partition)
+            largest = max(space.state_bytes, space.snapshot_bytes)
+            peak = max(space.live_bytes, min(largest, self._peaks.get(number, largest)))
+            self._peaks[number] = peak
+            if peak - space.live_bytes > max(space.live_bytes, STATE_BYTES_MIN):
+                shrunk_at[number] = self._shrunk_at.get(number, now)
+                lost += peak - space.live_bytes
+        self._shrunk_at = shrunk_at
+        if self.left or now < self._retry_at:
+            return
+        if lost < NODE_BYTES_MIN:
+            self.lacking_bytes = 0
+        elif now - min(shrunk_at.values()) >= SHRUNK_FOR_S:
+            self._begin_round(list(shrunk_at))
+
+    def _begin_round(self, numbers: list[int]) -> None:
+        self._queue, self.problem, self.lacking_bytes = numbers, "", 0
+
+    def _begin(self, number: int) -> None:
+        partition = self._partitions.get(number)
+        if partition is None or not partition.serves:
+            return
+        space, free = self.space_of(partition), self.free_bytes()
+        needed = 2 * space.live_bytes + _SPARE_BYTES
+        if free is not None and free < needed:
+            self.lacking_bytes = max(self.lacking_bytes, needed - free)
+            self._skip(partition, f"it needs {size(needed)} of free space, and has {size(free)}")
+        else:
+            self._work = _Work(partition, space.state_bytes)
+
+    def _go_on(self, work: _Work, now: float) -> None:
+        partition, number = work.partition, work.partition.partition_id
+        present, snapshots = self._partitions.get(number), partition.snapshots
+        if work.is_retired:
+            if present is not partition or not self._compaction.installs(number):
+                self._end(work, present)
+        elif present is not partition or partition.broken:
+            self._skip(partition, "its replica has stopped or was replaced")
+        elif snapshots.latest is None or snapshots.latest.last_index < work.index:
+            if partition.disk_full or not self._compaction.want_snapshot(number, work.index):
+                self._skip(partition, "its snapshot cannot be written; the node's log tells why")
+        elif self._compaction.uses(number):
+            return
+        elif not snapshots.is_staged:
+            work.staged_at, work.is_handing_over = None, False
+            if not self._compaction.stage(number):
+                self._skip(partition, "its snapshot cannot be copied; the node's log tells why")
+        else:
+            self._switch(work, now)
+
+    def _switch(self, work: _Work, now: float) -> None:
+        partition = work.partition
+        if work.staged_at is None:
+            work.staged_at = now
+        is_in_use = partition.replica.is_frozen or partition.transfer.is_active
+        if not is_in_use and self._may_stop(work, now - work.staged_at, now):
+            work.is_retired = True
+            self._compaction.reinstall(partition.partition_id)
+        elif now - work.staged_at >= _SWITCH_S:
+            why = "a backup or a copy uses it" if is_in_use else "no other replica leads"
+            self._skip(partition, why)
+
+    def _may_stop(self, work: _Work, waited_s: float, now: float) -> bool:
+        """Whether another replica leads, or none can. The transfer is tried once, since it holds
+        writes up."""
+        partition, group = work.partition, work.partition.group
+        if not group.is_leader:
+            return bool(group.leader)
+        if work.is_handing_over:
+            return False
+        partition.transactions.pause_begins(now + _DRAIN_S)
+        if len(partition.transactions) and waited_s < _DRAIN_S:
+            return False
+        work.is_handing_over = self._hand_over(partition)
+        return not work.is_handing_over
+
+    def _end(self, work: _Work, present: "Partition | None") -> None:
+        self._work = None
+        if present is None or present.broken:
+            return
+        space = self.space_of(present)
+        self._peaks[present.partition_id] = space.state_bytes
+        self._shrunk_at.pop(present.partition_id, None)
+        logger.info(
+            "partition %d: compacted its state from %s to %s",
+            *(present.partition_id, size(work.state_bytes), size(space.state_bytes)),
+        )
+
+    def _skip(self, partition: "Partition", why: str) -> None:
+        self.problem = f"partition {partition.partition_id} was not compacted: {why}"
+        logger.warning("%s", self.problem)
+        if not partition.broken:
+            partition.snapshots.unstage()
+        self._work, self._retry_at = None, self._clock.monotonic() + _RETRY_S
+
+
+def _has_waste(space: Space) -> bool:
+    waste = max(space.state_bytes, space.snapshot_bytes) - space.live_bytes
+    return waste >= max(STATE_BYTES_MIN, space.state_bytes // _ASKED_SHARE)

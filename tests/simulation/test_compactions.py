@@ -1,0 +1,35 @@
+"""Nodes compact their states all the time, beside the usual faults."""
+
+import logging
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from tests.simulation.plan import SIZES, Event, plan_of
+from tests.simulation.shrink import run_of
+
+
+def compacted(caplog, plan):
+    """Runs the plan with compactions in some of its calm steps; returns how many have ended."""
+    rng, taken = Random(plan.seed), {each.step for each in plan.events}
+    steps = [step for step in range(plan.steps) if step not in taken and rng.random() < 0.1]
+    more = [Event(step, "compaction", rng.getrandbits(32)) for step in steps]
+    with caplog.at_level(logging.INFO, "flo.snapshot"):
+        run_of(replace(plan, events=tuple(sorted([*plan.events, *more])))).execute()
+    return sum("compacted its state" in each for each in caplog.messages)
+
+
+@pytest.mark.parametrize("size", SIZES)
+def test_the_guarantees_hold(caplog, size):
+    assert sum(compacted(caplog, plan_of(seed, size)) for seed in (1, 2))
+
+
+@pytest.mark.parametrize("kind", ["has_runs", "has_redis", "has_backups", "has_members"])
+def test_they_hold_for_other_clients(caplog, kind):
+    assert compacted(caplog, plan_of(1, 3, **{kind: True}))
+
+
+@pytest.mark.parametrize("size", SIZES)
+def test_a_fresh_seed(caplog, size, fresh_or_named_seed):
+    compacted(caplog, plan_of(fresh_or_named_seed, size))
