@@ -169,7 +169,7 @@ async def work(ledger: EventLedger, partition: int, program: Program) -> None:
 async def _work_on(ledger: EventLedger, program: Program, task: wire.Task) -> None:
     ledger.births[task.run].add(task.created_ms)
     ledger.shown[task.run].update(each for each in enumerate(task.steps) if each[1].order)
-    host = SimpleNamespace(gateway=program.gateway, worker=b"worker")
+    host = SimpleNamespace(gateway=program.gateway, worker=b"worker", uses_markers=False)
     journal, rng = Journal(cast("Host", host), task), program.rng
     step_id = b"%d" % ledger.tick()
     if task.function == names.WAITER and task.step_count < names.WAITS:
