@@ -189,10 +189,12 @@ class BulkRetry(Bulk):
 
         async def is_called(run: wire.RunSummary) -> bool:
             """A retried caller starts a new child, so the child's work would be done twice."""
-            if self._wanted.function or _has_key(run):
+            if self._wanted.function or _has_derived_id(run):
                 return False
             details = await self._details(run.run)
             if details is None or not (parent := details.parent):
+                return False
+            if details.summary is not None and details.summary.key:
                 return False
             async with reading:
                 if parent not in called:
@@ -220,9 +222,10 @@ class BulkRetry(Bulk):
         return now.summary is not None and now.summary.change != before.change
 
 
-def _has_key(run: wire.RunSummary) -> bool:
-    """Any other id has the time of its start. This also holds where the key is not stored."""
-    return abs(time_of_id(run.run) - run.created_ms) > _DAY_MS
+def _has_derived_id(run: wire.RunSummary) -> bool:
+    """Recognises over 99 % of the runs with a key, also where it is not stored. Any other id has
+    the time of its start, which may be long before `created_ms` if the run has continued as new."""
+    return time_of_id(run.run) > run.created_ms + _DAY_MS
 
 
 class BulkCancel(Bulk):

@@ -9,6 +9,7 @@ import pytest
 
 from flo import App, BulkResult, Context, NotFoundError, RequestTimeoutError, ValidationError
 from flo.functions._search import bulk
+from flo.wire.messages.run_ids import derived_id, time_of_id
 from tests.integration.functions.hotel import Hotel
 from tests.integration.functions.kit import error_of, in_state, seen
 
@@ -182,6 +183,42 @@ async def test_a_called_run_is_left_to_its_caller(node, client, app, failing, ca
     await node.clock.advance(0)
     assert calls == {1: 2, 2: 2}
     assert await client.runs.retry(failing, dry_run=True) == BulkResult(3, 0, 0)
+
+
+async def test_a_called_run_that_has_continued_for_days_is_left_to_its_caller(node, client, app):
+    @app.function(attempts=1)
+    async def poll(ctx: Context, is_last: bool) -> None:
+        assert not is_last
+        await ctx.sleep("2d")
+        ctx.continue_as_new(True)
+
+    @app.function(attempts=1)
+    async def order(ctx: Context) -> None:
+        await ctx.call(poll, False)
+
+    node.serve(app)
+    run = await client.start(order)
+    await node.clock.advance("49h")
+    await error_of(run)
+    assert await client.runs.retry(states=["failed"], dry_run=True) == BulkResult(2, 0, 1)
+
+
+@pytest.mark.parametrize("is_past", [True, False])
+async def test_a_called_run_with_a_key_is_retried(node, client, app, failing, is_past):
+    """The id of such a run is a hash, whose bytes may look like any time."""
+
+    @app.function(attempts=1)
+    async def order(ctx: Context, key: str) -> None:
+        await ctx.call(failing, 1, key=key)
+
+    def looks_past(key):
+        run = derived_id(0, client.runs._gateway.namespace, failing.name.encode(), key.encode())
+        return time_of_id(run) < time.time() * 1000
+
+    key = next(each for each in map(str, range(10_000)) if looks_past(each) == is_past)
+    node.serve(app)
+    await error_of(await client.start(order, key))
+    assert await client.runs.retry(states=["failed"], dry_run=True) == BulkResult(2, 0, 0)
 
 
 async def test_a_repeated_cancel_lets_compensations_finish(node, client):
