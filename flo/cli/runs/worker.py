@@ -88,11 +88,11 @@ def _memory_limit(_ctx: click.Context, _param: click.Parameter, value: str | Non
     "--max-memory",
     metavar="SIZE",
     callback=_memory_limit,
-    help="Replace a process whose resident memory exceeds this, as 512MiB. [no limit]",
+    help="Replace a process whose resident memory exceeds this, such as 512MiB. [no limit]",
 )
 @duration_option(
     "--grace",
-    "Seconds that begun work gets at a stop; other workers then repeat it. [no limit]",
+    "Seconds that a stop waits for running work; other workers then repeat it. [no limit]",
     metavar="S",
     least=0,
 )
