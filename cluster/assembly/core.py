@@ -38,7 +38,7 @@ from cluster.storage.files import free_bytes
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.clocks import ClockWatch
-from cluster.upkeep.compaction import Compaction
+from cluster.upkeep.compaction import INSTALLING, Compaction
 from cluster.upkeep.lull import Lull
 from cluster.upkeep.reclaiming import Reclaiming
 from cluster.util.clock import Pauses
@@ -340,6 +340,10 @@ class Assembly:
         retired = self.groups[partition]
         new = self._add(partition)
         new.takes_part = retired.takes_part
+        new.commands_applied, before = retired.commands_applied, retired.replica
+        if retired.broken == INSTALLING and before.applied_index >= new.replica.applied_index:
+            # After a compaction, watches continue where they are.
+            new.replica.recent.inherit(before.recent)
         self._begin(new)
 
     def _begin(self, new: Partition) -> None:

@@ -41,6 +41,13 @@ class Recent:
             for _ in range(len(full) // _LONG_BYTES):
                 self._changes.append((revision, full))
 
+    def until(self, revision: int) -> Recent:
+        """A copy without the changes after `revision`."""
+        copy = Recent(self._most, min(self.floor, revision))
+        copy._changes.extend([each for each in self._changes if each[0] <= revision])
+        copy._seen = min(self._seen, revision)
+        return copy
+
     def since(self, revision: int, prefix: bytes) -> dict[bytes, int]:
         """The keys with this prefix that changed after `revision`, each with its latest change."""
         found: dict[bytes, int] = {}
@@ -75,6 +82,11 @@ class RecentChanges:
         """Deleted and expired keys. They are apart, since the state cannot tell them later."""
         self.last = revision
         """The revision of the latest change."""
+
+    def inherit(self, later: RecentChanges) -> None:
+        """Takes the changes up to `last` from a later state of the same partition."""
+        self.written = later.written.until(self.last)
+        self.gone = later.gone.until(self.last)
 
     def have_moved(self) -> bool:
         """Whether it is time to touch `MOVED`."""

@@ -44,6 +44,8 @@ _DAMAGED = f"{CorruptState.__name__}:"
 
 _RETRY_S = 5.0
 """Delay after a failed job, for example for lack of space."""
+_SYNC_S = 1.0
+"""How long new snapshots wait while a retired replica waits for the log's sync."""
 _NO_PARTITION = -1
 _LOOK_EVERY_S = 0.1
 """Interval for checking all partitions, of which a node may have a thousand; after a job it checks
@@ -119,6 +121,10 @@ class Compaction:
         """By partition, an entry that a backup wants the snapshot to have."""
 
     @property
+    def is_busy(self) -> bool:
+        return self._busy
+
+    @property
     def has_work(self) -> bool:
         return self._busy or bool(self._wanted or self._received or self._installing)
 
@@ -165,7 +171,10 @@ class Compaction:
         return may_work
 
     def reinstall(self, partition: int) -> None:
-        """Replaces a state by its own newest snapshot. No snapshot may be arriving for it."""
+        """Replaces a state by its own newest snapshot. No snapshot may be arriving for it, and no
+        job may be running: the replica would stay stopped until that ends."""
+        self._not_before.pop(partition, None)
+        self._next_look = self._clock.monotonic() + _SYNC_S
         self._partitions[partition].retire(INSTALLING)
         self._installing[partition] = self._wal.lsn
         self._request_turn(partition)

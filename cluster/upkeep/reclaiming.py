@@ -33,6 +33,8 @@ _LOOK_EVERY_S: Final = 1.0
 _RETRY_S: Final = 60.0
 _DRAIN_S: Final = 1.0
 """For open transactions to end."""
+_NEW_LEADER_S: Final = 0.25
+"""A new leader stays so long: the former one may have handed over to compact its own state."""
 _SWITCH_S: Final = 15.0
 """For another replica to lead, and for backups and transfers to end."""
 
@@ -45,7 +47,9 @@ class _Work:
         self.state_bytes = state_bytes
         self.index = partition.replica.applied_index
         self.staged_at: float | None = None
-        self.is_handing_over = False
+        self.term = partition.group.term
+        self.hand_over_at = 0.0
+        self.handed_over_term = 0
         self.is_retired = False
 
 
@@ -87,10 +91,13 @@ class Reclaiming:
         return len(self._queue) + (self._work is not None)
 
     def compact_all(self) -> None:
-        """Begins a round with every state that is worth it, unless one is under way."""
+        """Begins a round with every state that is worth it, or adds them to the present round."""
         if not self.left:
-            spaces = {number: self.space_of(each) for number, each in self._partitions.items()}
-            self._begin_round([number for number, each in spaces.items() if _has_waste(each)])
+            self._begin_round([])
+        taken = {*self._queue, -1 if self._work is None else self._work.partition.partition_id}
+        for number, partition in self._partitions.items():
+            if number not in taken and (partition.broken or _has_waste(self.space_of(partition))):
+                self._queue.append(number)
 
     def tick(self) -> None:
         now = self._clock.monotonic()
@@ -104,7 +111,7 @@ class Reclaiming:
 
     def _look(self, now: float) -> None:
         shrunk_at: dict[int, float] = {}
-        lost = 0
+        lost = lost_for_long = 0
         for number, partition in self._partitions.items():
             space = self.space_of(partition)
             largest = max(space.state_bytes, space.snapshot_bytes)
@@ -113,12 +120,14 @@ class Reclaiming:
             if peak - space.live_bytes > max(space.live_bytes, STATE_BYTES_MIN):
                 shrunk_at[number] = self._shrunk_at.get(number, now)
                 lost += peak - space.live_bytes
+                if now - shrunk_at[number] >= SHRUNK_FOR_S:
+                    lost_for_long += peak - space.live_bytes
         self._shrunk_at = shrunk_at
         if self.left or now < self._retry_at:
             return
         if lost < NODE_BYTES_MIN:
             self.lacking_bytes = 0
-        elif now - min(shrunk_at.values()) >= SHRUNK_FOR_S:
+        elif lost_for_long >= NODE_BYTES_MIN:
             self._begin_round(list(shrunk_at))
 
     def _begin_round(self, numbers: list[int]) -> None:
@@ -126,7 +135,10 @@ class Reclaiming:
 
     def _begin(self, number: int) -> None:
         partition = self._partitions.get(number)
-        if partition is None or not partition.serves:
+        if partition is None:
+            return
+        if not partition.serves:
+            self._skip(partition, "its replica has stopped or does not take part yet")
             return
         space, free = self.space_of(partition), self.free_bytes()
         needed = 2 * space.live_bytes + _SPARE_BYTES
@@ -147,10 +159,10 @@ class Reclaiming:
         elif snapshots.latest is None or snapshots.latest.last_index < work.index:
             if partition.disk_full or not self._compaction.want_snapshot(number, work.index):
                 self._skip(partition, "its snapshot cannot be written; the node's log tells why")
-        elif self._compaction.uses(number):
+        elif self._compaction.is_busy:
             return
         elif not snapshots.is_staged:
-            work.staged_at, work.is_handing_over = None, False
+            work.staged_at, work.handed_over_term = None, 0
             if not self._compaction.stage(number):
                 self._skip(partition, "its snapshot cannot be copied; the node's log tells why")
         else:
@@ -169,18 +181,20 @@ class Reclaiming:
             self._skip(partition, why)
 
     def _may_stop(self, work: _Work, waited_s: float, now: float) -> bool:
-        """Whether another replica leads, or none can. The transfer is tried once, since it holds
-        writes up."""
+        """Whether another replica leads, or none can. The transfer holds writes up, so it is tried
+        once in each term: a peer that compacts too may hand the leadership back."""
         partition, group = work.partition, work.partition.group
         if not group.is_leader:
             return bool(group.leader)
-        if work.is_handing_over:
+        if work.term != group.term:
+            work.term, work.hand_over_at = group.term, now + _NEW_LEADER_S
+        if work.handed_over_term == group.term or now < work.hand_over_at:
             return False
         partition.transactions.pause_begins(now + _DRAIN_S)
         if len(partition.transactions) and waited_s < _DRAIN_S:
             return False
-        work.is_handing_over = self._hand_over(partition)
-        return not work.is_handing_over
+        work.handed_over_term = group.term
+        return not self._hand_over(partition)
 
     def _end(self, work: _Work, present: "Partition | None") -> None:
         self._work = None

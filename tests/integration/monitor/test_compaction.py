@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+from contextlib import aclosing
 
 from cluster.upkeep.reclaiming import SHRUNK_FOR_S
 from tests.integration.kit import eventually
@@ -67,6 +68,30 @@ async def test_the_command_compacts_each_node_while_writes_go_on(three):
     ran = await three.flo("cluster", "compact", "9")
     assert ran.exit_code != 0
     assert "the cluster has no node 9" in ran.stderr
+
+
+async def test_watches_and_counters_continue_after_a_compaction(one):
+    await one.start(1)
+    await one.ready()
+    async with one.client() as client:
+        await client.kv.put("watched/first", "1")
+        async with aclosing(client.kv.watch(prefix="watched/", mark_current=True)) as changes:
+            while not (change := await anext(changes)).current:
+                pass
+        await client.kv.delete("watched/first")
+        await fill_and_purge(one, client)
+        commands = (await one.scrape()).sum("flo_partition_commands_total")
+        assert (await one.flo("cluster", "compact")).exit_code == 0
+        assert disk_bytes(one, 1) < 3 * MIB
+        assert (await one.scrape()).sum("flo_partition_commands_total") >= commands
+        await client.kv.put("watched/second", "2")
+        seen = set()
+        async with aclosing(client.kv.watch(prefix="watched/", after=change.position)) as changes:
+            while len(seen) < 2:
+                change = await anext(changes)
+                assert not change.compacted
+                seen.add((change.key, change.value))
+        assert seen == {("watched/first", None), ("watched/second", b"2")}
 
 
 @interpreted_only("it lowers a limit")

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.storage.records import NOOP_KIND
 from cluster.upkeep.reclaiming import SHRUNK_FOR_S, Reclaiming
 from cluster.upkeep.space import Space
 from tests.unit.node.compaction_kit import Keeper
@@ -12,12 +13,12 @@ MIB = 1 << 20
 class Node(Keeper):
     """Two partitions, whose sizes a test sets."""
 
-    def __init__(self):
+    def __init__(self, hand_over=lambda _: False):
         super().__init__()
         self.write(8 << 10, 0, 1)
         self.spaces = [Space(), Space()]
         self.reclaiming = Reclaiming(
-            self.node.partitions, self.compaction, self.cluster.clock, lambda _: False, lambda: None
+            self.node.partitions, self.compaction, self.cluster.clock, hand_over, lambda: None
         )
         self.reclaiming.space_of = lambda partition: self.spaces[partition.partition_id]
 
@@ -85,3 +86,77 @@ def test_a_replica_goes_on_when_a_copy_finds_no_space(has_snapshot):
     assert (node.replaced, node.node.partitions[0].broken) == ([], None)
     node.last(65)
     assert (node.replaced, node.reclaiming.problem) == ([0], "")
+
+
+def test_a_small_old_loss_does_not_shorten_the_wait_of_another_state():
+    node = Node()
+    node.last(SHRUNK_FOR_S + 2, (200, 200), (4, 0))
+    node.last(SHRUNK_FOR_S - 3, (200, 0))
+    assert node.replaced == []
+
+
+def test_a_request_adds_to_a_round_that_is_under_way():
+    node = Node()
+    node.spaces = [Space(200 * MIB, MIB), Space()]
+    node.reclaiming.compact_all()
+    node.reclaiming.tick()
+    node.spaces[1] = Space(200 * MIB, 150 * MIB)
+    node.reclaiming.compact_all()
+    node.last(5)
+    assert node.replaced == [0, 1]
+
+
+def test_a_request_reports_a_stopped_replica():
+    node = Node()
+    node.node.partitions[1].retire("a bug")
+    node.reclaiming.compact_all()
+    node.last(1)
+    assert node.reclaiming.problem.startswith("partition 1 was not compacted")
+
+
+def staged(node):
+    """Partition 0 has its copy, and the next tick may stop its replica."""
+    node.spaces[0] = Space(200 * MIB, MIB)
+    node.reclaiming.compact_all()
+    while not node.snapshots(0).is_staged:
+        node.reclaiming.tick()
+        node.tick(1)
+    return node.node.partitions[0]
+
+
+def test_a_replica_serves_while_another_partition_takes_a_snapshot():
+    node = Node()
+    partition = staged(node)
+    node.executor.slow = True
+    node.compaction.want_snapshot(1, node.node.partitions[1].replica.applied_index)
+    node.look()
+    assert node.executor.has_jobs
+    node.reclaiming.tick()
+    assert partition.broken is None
+    node.last(2)
+    assert node.replaced == [0]
+
+
+def test_no_snapshot_begins_while_a_retired_replica_waits_for_the_log():
+    node = Node()
+    partition = staged(node)
+    node.compaction.want_snapshot(1, node.node.partitions[1].replica.applied_index)
+    partition.group.propose(b"", NOOP_KIND)
+    node.reclaiming.tick()
+    node.look()
+    assert (bool(partition.broken), node.replaced) == (True, [])
+    assert node.snapshots(1).latest is None
+
+
+def test_leadership_that_comes_back_is_handed_over_again():
+    terms = []
+    node = Node(hand_over=lambda partition: terms.append(partition.group.term) or True)
+    group = staged(node).group
+    node.last(2)
+    group._core.resign()
+    node.tick(50)
+    assert group.is_leader
+    node.reclaiming.tick()
+    assert terms == [group.term - 1], "the former leader has time to stop"
+    node.last(1)
+    assert terms == [group.term - 1, group.term]
