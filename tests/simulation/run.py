@@ -5,12 +5,15 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
+from math import inf
 from random import Random
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
 from bench.chaos.histories.judge import Verdict, judge
 from bench.chaos.histories.operations import Kind, Outcome
 from cluster.primitives.kv.queries import GET
+from cluster.primitives.redis import stopwatch
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
 from flo.wire.routing import partition_of
@@ -78,7 +81,10 @@ class Run:
     def execute(self) -> None:
         """Runs the plan. Raises AssertionError, Violation, or an error of the code if a check
         fails."""
-        with self.crowd.events.small_limits() if self.crowd.events else nullcontext():
+        # Each sample of a script reads the simulated clock, and so moves it: their number must not
+        # depend on real time. A test may ask for one at each command.
+        sampling = patch.object(stopwatch, "SAMPLE_S", inf if stopwatch.SAMPLE_S else 0)
+        with sampling, self.crowd.events.small_limits() if self.crowd.events else nullcontext():
             self._execute()
 
     def _execute(self) -> None:
