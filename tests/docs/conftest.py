@@ -20,6 +20,7 @@ from flo.wire.messages.run_rules import Rules
 from flo.wire.run_terms import Define, Order
 from tests.docs.pages import ROOT
 from tests.support.led_cluster import led_cluster
+from tests.support.ports import free_base_port
 from tests.support.processes import child_environment
 
 DOCUMENTED_PORTS: tuple[int, ...] = (9000, 9001, 9002)
@@ -53,7 +54,10 @@ class Site:
         if "NodeConfig(" not in text:
             ports.update(self._real_ports())
         named = {int(found[2]) for found in _ADDRESS.finditer(text)} - ports.keys()
-        ports.update(zip(sorted(named), free_ports(len(named)), strict=True))
+        if "NodeConfig(" in text:  # A node also takes a port for its peers.
+            ports.update({port: free_base_port(nodes=1) for port in named})
+        else:
+            ports.update(zip(sorted(named), free_ports(len(named)), strict=True))
         return _with_ports(text, ports)
 
     def translate_back(self, text: str) -> str:

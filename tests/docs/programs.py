@@ -17,6 +17,7 @@ from tests.docs.conftest import Site
 from tests.docs.docstrings import Example
 from tests.docs.execute import Code
 from tests.docs.pages import Block
+from tests.support.ports import free_base_port
 
 
 def run_program(block: Block, site: Site) -> None:
@@ -54,7 +55,7 @@ def run_example(example: Example, site: Site) -> None:
         with _served(code, site) as served:
             asyncio.run(_with_client(code, site, **names, **served))
     elif "node" in code.wanted:
-        asyncio.run(_with_node(code, site, **names))
+        asyncio.run(_with_node(code, **names))
     else:
         code.run(**names)
 
@@ -103,8 +104,8 @@ def _served(code: Code, site: Site) -> Iterator[dict[str, object]]:
             working.result()
 
 
-async def _with_node(code: Code, site: Site, **names: object) -> None:
-    listen = site.translate_code("127.0.0.1:9100")
+async def _with_node(code: Code, **names: object) -> None:
+    listen = f"127.0.0.1:{free_base_port(nodes=1)}"
     async with cluster.Node(cluster.NodeConfig("node", listen=listen)) as node:
         await code.run_in_loop(**names, node=node)
 
