@@ -86,10 +86,14 @@ class TcpConnector:
         )
         if self._is_local and not await asyncio.to_thread(own_addresses, endpoint.host):
             raise OSError(_NOT_OWN)
+        connection = Connection(endpoint, codec, on_lost)
         try:
-            transport, connection = await create_connection(
-                lambda: Connection(endpoint, codec, on_lost), *endpoint, self._tls
-            )
+            transport, _ = await create_connection(lambda: connection, *endpoint, self._tls)
+        except asyncio.CancelledError:
+            # asyncio would end TLS in order, which takes a round trip that the loop may not have.
+            if connection._transport is not None:
+                connection._transport.abort()
+            raise
         except OSError as error:
             problem = None if self._tls is None else handshake_problem(error)
             if problem is None:
