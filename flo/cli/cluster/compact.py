@@ -15,7 +15,7 @@ from flo.cli.common.progress import Progress
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.client import FloClient
-from flo.exceptions import FloError, ServerError
+from flo.exceptions import FloError, RequestTimeoutError, ServerError
 from flo.wire.messages.member import NODE_ID_MAX, NodeCompact, NodeSpace
 from flo.wire.status import Reason
 
@@ -77,7 +77,8 @@ async def _compact(client: FloClient, node: int) -> _Outcome:
             last = await ask(begins=False)
             progress.add(max(0, first.left - last.left) - progress.count, f" of {first.left}")
     except FloError as error:
-        if not isinstance(error, ServerError) or error.reason not in _OF_ONE_NODE:
+        is_refused = isinstance(error, ServerError) and error.reason in _OF_ONE_NODE
+        if not (is_refused or isinstance(error, RequestTimeoutError)):
             raise
         return _Outcome(node, problem=str(error))
     finally:
