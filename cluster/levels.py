@@ -88,6 +88,12 @@ LEVELS: tuple[Level, ...] = (
         "Runs keep their idempotency key, headers and scheduled time; a deferred LEAVE spares the"
         " call of a run that has continued as new.",
     ),
+    Level(
+        17,
+        "0.15.0",
+        "The log is compacted up to a state's checkpoint, without a snapshot; partitions can be"
+        " frozen.",
+    ),
 )
 """All levels that this program knows, in order."""
 
@@ -126,6 +132,12 @@ DEPLOYS: Final = 15
 
 ORIGINS: Final = 16
 """From this level on a run keeps its *origin*: idempotency key, headers and scheduled time."""
+
+CHECKPOINTS: Final = 17
+"""In a data directory of this level, a replica needs no snapshot to survive a power cut."""
+
+FREEZES: Final = 17
+"""From this level on a partition can be frozen, and then refuses writes."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
