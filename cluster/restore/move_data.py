@@ -51,11 +51,14 @@ def move_settings(move: Move, source: int, txn: ReadTransaction) -> None:
 
 
 def move_data(move: Move, source: int, txn: ReadTransaction) -> None:
-    _move_keys(move, txn)
+    if source in move.sources:
+        _move_keys(move, source, txn)
     _move_system_keys(move, source, txn)
-    for (section, namespace, name), rows in groupby(_exported(move, txn), _object_of):
-        home = move.stream_home if section == STREAMS else move.home
-        _move_rows(move, home(namespace, name), rows)
+    if source in move.sources:
+        for (section, namespace, name), rows in groupby(_exported(move, txn), _object_of):
+            target = (move.stream_home if section == STREAMS else move.home)(namespace, name)
+            if move.takes(source, target):
+                _move_rows(move, target, rows)
     for full, record in keyspace.scan(txn, _KEPT_GROUPS, b""):
         namespace, stream, _ = full[len(_KEPT_GROUPS) :].split(b"\x00", 2)
         move.add(move.stream_home(namespace, stream), partial(_put, full, record, ()))
@@ -76,13 +79,15 @@ def _remember_deleted_queue(digest: bytes, known: dedup.Dedup, context: Context)
     dedup.remember(context, key, max(known, other or known))
 
 
-def _move_keys(move: Move, txn: ReadTransaction) -> None:
-    now_ms = move.old.now_ms
+def _move_keys(move: Move, source: int, txn: ReadTransaction) -> None:
+    now_ms = move.new.now_ms
     for full, record in keyspace.scan(txn, b"", _AFTER_OBJECTS):
         if live(record, now_ms) is None:
             continue
         namespace, _, key = full.partition(b"\x00")
         target = move.home(namespace, key)
+        if not move.takes(source, target):
+            continue
         if record.head:
             elements = scan_elements(txn, full, record, b"")
             _move_rows(move, target, (row for _, row in elements if row))
@@ -119,10 +124,10 @@ def _put(
 def _move_system_keys(move: Move, source: int, txn: ReadTransaction) -> None:
     head = system_namespace(b"")
     for full, record in keyspace.scan(txn, head, b""):
-        if live(record, move.old.now_ms) is not None:
+        if live(record, move.new.now_ms) is not None:
             namespace, _, key = full[len(head) :].partition(b"\x00")
             targets = _places_of(move, source, namespace, key)
-            move.objects += bool(targets)
+            move.objects += bool(targets) and targets[0] in move.share
             for target in targets:
                 move.add(target, partial(_put_first, full, record), len(record.value))
 
@@ -140,7 +145,7 @@ def _places_of(move: Move, source: int, namespace: bytes, key: bytes) -> Sequenc
     if not home:
         return move.heirs(source)
     # Nobody reads a copy outside its home, as imports leave them in the registry.
-    is_read = partition_of(namespace, home, move.old.partition_count) == source
+    is_read = partition_of(namespace, home, len(move.old)) == source
     return [move.home(namespace, home)] * is_read
 
 
@@ -156,7 +161,7 @@ def _exported(move: Move, txn: ReadTransaction) -> Iterator[Row]:
     after: Place | None = _BEFORE_QUEUES
     while after is not None:
         scope = Scope(None, b"")
-        rows, after = export_rows(txn, move.old.now_ms, scope, after, max_bytes=_PAGE_BYTES)
+        rows, after = export_rows(txn, move.new.now_ms, scope, after, max_bytes=_PAGE_BYTES)
         yield from rows
 
 

@@ -18,7 +18,7 @@ from cluster.primitives.runs.record import (
     write_run,
 )
 from cluster.restore.moving import Move
-from cluster.restore.offline import Offline
+from cluster.restore.offline import Offline, read_page
 from cluster.state.store import ReadTransaction, Table
 from flo.wire.admin.export import unpack_rows
 from flo.wire.messages.engine_terms import SCHEDULE
@@ -57,24 +57,24 @@ class RunMover:
         """Where slots change, only the runs of schedules are moved."""
         move = self._move
         self._move_functions()
-        for source in move.old.partitions:
+        for source, view in enumerate(move.old):
             parts: list[_Row] = []
-            for row in self._rows(source, _BEFORE_RUNS):
+            for row in self._rows(source, _BEFORE_RUNS) if source in move.sources else ():
                 parts.append(row)
                 if row[0] == Kind.RUN_INPUT:
-                    self._move_run(parts)
+                    self._move_run(source, parts)
                     parts = []
-            with move.old.states.replicas[source].view() as (txn, _):
-                self._move_lanes(txn)
+            self._move_lanes(view.txn)
 
     def _rows(self, source: int, after: "Place | None") -> Iterator[_Row]:
+        old = self._move.old
         while after is not None:
-            rows, after = self._move.old.page(ExportRead(source, after=after))
+            rows, after = read_page(old[source], ExportRead(source, after=after), len(old))
             yield from unpack_rows(rows)
 
     def _move_functions(self) -> None:
         move, spread = self._move, set[_Name]()
-        for source in move.old.partitions:
+        for source in range(len(move.old)):
             for row in self._rows(source, BEFORE_FUNCTIONS):
                 if row[0] != Kind.FUNCTION:
                     break
@@ -83,7 +83,7 @@ class RunMover:
                 if not row[3] or row[1:3] not in self._functions:
                     self._functions[row[1:3]] = row
         for name in self._functions:
-            move.objects += 1
+            move.objects += move.home(*name) in move.share
             for target in move.new.partitions if name in spread else [move.home(*name)]:
                 self._define(name, target)
 
@@ -93,20 +93,23 @@ class RunMover:
             defined.add(target)
             self._move.add_rows(target, [(0, self._functions[name])])
 
-    def _move_run(self, parts: list[_Row]) -> None:
+    def _move_run(self, source: int, parts: list[_Row]) -> None:
         move = self._move
         _, namespace, function, _, run = parts[0][:5]
         if not move.keeps_slots:
             former, present = (
                 derived_id(slot_of(namespace, function, count), namespace, function, b"")
-                for count in (move.old.partition_count, move.new.partition_count)
+                for count in (len(move.old), move.new.partition_count)
             )
             if run != former or not function.startswith(SCHEDULE):
-                self.dropped += 1
+                # Of the processes that read this source, one counts it.
+                self.dropped += source % move.step in move.share
                 return
             run = present
             parts = [(*part[:4], run, *part[5:]) for part in parts]
         target = partition_of_slot(slot_of_id(run), move.new.partition_count)
+        if not move.takes(source, target):
+            return
         # Runs of a spread function that all were in its home may now be in several partitions.
         self._define((namespace, function), target)
         move.objects += 1
@@ -117,9 +120,8 @@ class RunMover:
 
     def _gate_of(self, namespace: bytes, run_id: bytes) -> int:
         old = self._move.old
-        source = partition_of_slot(slot_of_id(run_id), old.partition_count)
-        with old.states.replicas[source].view() as (txn, _):
-            run = find_run(txn, namespace, run_id)
+        source = partition_of_slot(slot_of_id(run_id), len(old))
+        run = find_run(old[source].txn, namespace, run_id)
         return 0 if run is None else run.gate
 
     def _move_lanes(self, txn: ReadTransaction) -> None:
@@ -127,6 +129,8 @@ class RunMover:
         if next(iter(txn.scan(Table.LANES, b"")), None) is None:
             return
         for name in self._functions:
+            if self._move.home(*name) not in self._move.share:
+                continue
             function = read_object(txn, function_key(*name), decode_function)
             for key, _ in txn.scan(Table.LANES, function.number) if function else ():
                 if function is None or not key.startswith(function.number):

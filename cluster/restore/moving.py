@@ -1,14 +1,16 @@
 """Collects changes for the partitions of a new cluster, and makes them in batches."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
+from math import gcd
 
 from cluster.primitives.context import Context
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transfer.commands import restore
 from cluster.primitives.transfer.import_runs import restore_runs
+from cluster.primitives.view import View
 from cluster.restore.offline import Offline
-from flo._backup.files import BackupError
+from flo._backup.files import Advance, BackupError
 from flo._export.documents import describe
 from flo.wire.messages.export import EXPIRED, IMPORT_FINISH, RUN_KINDS, WRITTEN, Numbered
 from flo.wire.routing import partition_of, stream_home
@@ -23,12 +25,19 @@ def is_power_of_two(count: int) -> bool:
 
 
 class Move:
-    """From `old` to `new`. The changes of one partition keep their order."""
+    """From all old partitions to the share that `new` has. The changes of one partition keep their
+    order; those for other shares are ignored."""
 
-    def __init__(self, old: Offline, new: Offline, on_objects: Callable[[int], None]) -> None:
+    def __init__(self, old: Sequence[View], new: Offline, on_objects: Advance) -> None:
         self.old = old
         self.new = new
-        self.keeps_slots = all(is_power_of_two(each.partition_count) for each in (old, new))
+        self.share = frozenset(new.partitions)
+        self.step = gcd(len(old), new.partition_count)
+        """The old and the new partition of a name are equal modulo this."""
+        remainders = {target % self.step for target in self.share}
+        self.sources = [each for each in range(len(old)) if each % self.step in remainders]
+        """The old partitions that have names of this share."""
+        self.keeps_slots = is_power_of_two(len(old)) and is_power_of_two(new.partition_count)
         """Whether the slot in an id still leads to the partition of the name that it came from."""
         self.objects = 0
         self._told = 0
@@ -44,11 +53,22 @@ class Move:
 
     def heirs(self, source: int) -> range:
         """The new partitions that may get names of an old one."""
-        counts = (self.old.partition_count, self.new.partition_count)
-        step = min(counts) if self.keeps_slots else 1
-        return range(source % step, counts[1], step)
+        step = self.step if self.keeps_slots else 1
+        return range(source % step, self.new.partition_count, step)
+
+    def takes(self, source: int, target: int) -> bool:
+        """Whether an object that was found in one of `sources` belongs to this share."""
+        if target in self.share:
+            return True
+        if (target - source) % self.step:  # The target's process may never read this source.
+            raise BackupError(
+                f"partition {source} has an object of another partition: restore with --processes 1"
+            )
+        return False
 
     def add(self, target: int, change: Callable[[Context], object], nbytes: int = 0) -> None:
+        if target not in self.share:
+            return
         self._changes.setdefault(target, []).append(change)
         self._bytes += _CHANGE_BYTES + nbytes
         if self._bytes >= _BATCH_BYTES:

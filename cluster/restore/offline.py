@@ -1,7 +1,7 @@
 """Serves requests from states without nodes, at a time that stands still."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import contextmanager
 from typing import cast
 
@@ -35,13 +35,25 @@ _PAGE_BYTES, _PAGES_BYTES = 256 << 10, 16 << 20
 _ANSWER_BYTES = 4 << 20
 
 
+def read_page(view: View, read: ExportRead, partition_count: int) -> ExportPage:
+    size = min(_PAGE_BYTES, _PAGES_BYTES // partition_count)
+    args = (read.namespace or b"", read.prefix, pack_place(read.after), size)
+    if read.after and read.after[0] in RUN_KINDS:
+        result = READS[EXPORT_RUNS].run(view, (*args, read.partition, partition_count))
+    else:
+        result = READS[EXPORT].run(view, args)
+    _, rows, last = cast("tuple[int, bytes, bytes | None]", result)
+    return ExportPage(rows, None if last is None else unpack_place(last))
+
+
 class Offline:
     """Stands in for the `Caller` of a client. Raises CorruptState, StoreFull and BackupError."""
 
-    def __init__(self, states: States) -> None:
+    def __init__(self, states: States, share: Sequence[int] = ()) -> None:
+        """`share` names the partitions that are open, if not all are."""
         self.states = states
         self.partition_count = states.partition_count
-        self.partitions = range(states.partition_count)
+        self.partitions = share or range(states.partition_count)
         stamps = [states.replicas[number].stamp_ms for number in self.partitions]
         self.now_ms = max(states.at_ms, *stamps)
 
@@ -71,28 +83,19 @@ class Offline:
     async def call(self, body: Body, *, partition: int, **_: object) -> object:
         """The answer to a request, which never waits."""
         if isinstance(body, ExportRead):
-            return self.page(body)
+            with self.view(body.partition) as view:
+                return read_page(view, body, self.partition_count)
         operation = REQUESTS[type(body)]
         args = (*operation.arguments(body), *[_ANSWER_BYTES] * operation.bounded)
         if operation.is_write:
             result: Result = self.apply(partition, (operation.code, 0, 0, 0, *cast(Command, args)))
         else:
-            result = self._read(partition, operation.code, args)
+            with self.view(partition) as view:
+                result = cast(Result, READS[operation.code].run(view, args))
         answer = to_answer(operation, result)
         if isinstance(answer, Refusal):
             raise BackupError(f"partition {partition} cannot follow its events: {answer.message}")
         return answer
-
-    def page(self, read: ExportRead) -> ExportPage:
-        size = min(_PAGE_BYTES, _PAGES_BYTES // self.partition_count)
-        args = (read.namespace or b"", read.prefix, pack_place(read.after), size)
-        if read.after and read.after[0] in RUN_KINDS:
-            here = (read.partition, self.partition_count)
-            result = self._read(read.partition, EXPORT_RUNS, (*args, *here))
-        else:
-            result = self._read(read.partition, EXPORT, args)
-        rows, last = cast("tuple[bytes, bytes | None]", result[1:])
-        return ExportPage(rows, None if last is None else unpack_place(last))
 
     @contextmanager
     def changing(self, number: int) -> Iterator[Context]:
@@ -109,11 +112,11 @@ class Offline:
             machine.finish(txn)
         states.load(number)
 
-    def _read(self, number: int, code: int, args: tuple[object, ...]) -> Result:
+    @contextmanager
+    def view(self, number: int) -> Iterator[View]:
         replica = self.states.replicas[number]
         with replica.view() as (txn, stamp_ms):
-            view = View(txn, stamp_ms, None, level=replica.level)
-            return cast(Result, READS[code].run(view, args))
+            yield View(txn, stamp_ms, None, level=replica.level)
 
     def apply(self, number: int, *commands: Command) -> Result:
         """Applies an entry; returns the result of its last command."""

@@ -9,10 +9,10 @@ from typing import NamedTuple
 from cluster.control.topology import CONTROL
 from cluster.levels import encode_level, release_of
 from cluster.primitives.transfer.commands import VERSIONS_APART
-from cluster.restore.move_data import move_data, move_settings
-from cluster.restore.move_runs import RunMover, count_runs
-from cluster.restore.moving import Move, is_power_of_two
+from cluster.restore.move_runs import count_runs
+from cluster.restore.moving import is_power_of_two
 from cluster.restore.offline import Offline
+from cluster.restore.shares import fill
 from cluster.restore.states import States, plain_errors
 from cluster.storage.records import LEVEL_KIND, Entry
 from flo._backup.files import BackupError, make_folder
@@ -32,6 +32,7 @@ def repartitioned(
     on_objects: Callable[[int], None],
     *,
     drop_runs: bool = False,
+    processes: int = 1,
 ) -> Iterator[Repartitioned]:
     """New states in `folder`, which is made anew; the given ones if they have this count.
 
@@ -49,17 +50,11 @@ def repartitioned(
         _check_runs(old, count, drop_runs=drop_runs)
         _settle(old)
         _check_runs(old, count, drop_runs=drop_runs)  # Posts and events may have started some.
-        move = Move(old, _found(old, made), on_objects)
-        for step in (move_settings, move_data):
-            for source in old.partitions:
-                with states.replicas[source].view() as (txn, _):
-                    step(move, source, txn)
-        runs = RunMover(move)
-        runs.move_all()
-        move.finish()
-        move.new.settle()
+        new = _found(old, made)
+        moved = fill(old, new, processes, on_objects)
+        new.settle()
         _copy_control(states, made)
-        yield Repartitioned(made, move.objects, runs.dropped)
+        yield Repartitioned(made, *moved)
 
 
 def _check_runs(old: Offline, count: int, *, drop_runs: bool) -> None:

@@ -19,6 +19,7 @@ from cluster.restore.repartition import repartitioned
 from cluster.restore.replay import replayed
 from cluster.restore.staging import Staging
 from cluster.restore.states import States, plain_errors
+from cluster.restore.workers import default_count
 from cluster.storage.files import NO_SPACE
 from cluster.util.addresses import Address, Member
 from flo._backup.files import Advance
@@ -53,6 +54,7 @@ class Request(NamedTuple):
     allow_mismatch: bool = False
     stop_before: tuple[tuple[int, int], ...] = ()
     """Partitions, each with the first entry to leave out."""
+    processes: int | None = None
 
     @property
     def folders(self) -> dict[int, str]:
@@ -135,6 +137,8 @@ def _check(request: Request) -> bool:
         raise RequestError(f"{error} (--cluster, --replication)") from error
     if request.drop_runs and request.partitions is None:
         raise RequestError("--drop-runs needs --partitions: otherwise all runs are restored")
+    if request.processes is not None and request.partitions is None:
+        raise RequestError("--processes needs --partitions: other restores use one process")
     for each in request.sources:
         if Path(os.path.realpath(request.data_dir)).is_relative_to(os.path.realpath(each)):
             raise RequestError(f"--data-dir is within {each}, which is only read: choose another")
@@ -227,9 +231,15 @@ def _write(
     is_placed_anew = count != states.partition_count
     with ExitStack() as stack:
         if is_placed_anew:
+            size = sum(each.live_bytes for each in states.stores.values())
             with stage("placed", 0, "objects") as advance:
                 placing = repartitioned(
-                    states, count, staging.placed, advance, drop_runs=request.drop_runs
+                    states,
+                    count,
+                    staging.placed,
+                    advance,
+                    drop_runs=request.drop_runs,
+                    processes=request.processes or default_count(size),
                 )
                 states, objects, dropped_runs = stack.enter_context(placing)
             report = report._replace(objects=objects, dropped_runs=dropped_runs)

@@ -51,6 +51,10 @@ class States:
     def folder_of(self, number: int) -> Path:
         return self.folder / f"{number:04d}"
 
+    def file_of(self, number: int) -> Path:
+        """Other processes can read it with `read_copy`, after `store` and until the next change."""
+        return self.stores[number].path / "data.mdb"
+
     def add(self, number: int, snapshot: Path | None = None) -> Replica:
         """A copy of a snapshot; without one, what the folder has, or an empty state. Raises
         OSError, CorruptState, and UnknownCommand for a later level."""

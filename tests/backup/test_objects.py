@@ -145,6 +145,41 @@ def test_nothing_changes_on_the_way_through_several_numbers_of_partitions(source
             assert objects >= len(cut)
 
 
+@pytest.mark.parametrize(
+    "counts",
+    [
+        ((32, 2), (2, 5)),
+        ((6, 3), (5, 2)),
+        pytest.param(((4, 3), (1, 2), (16, 5), (12, 7), (18, 4), (8, 8)), marks=pytest.mark.long),
+    ],
+    ids=["with-runs", "not-multiples", "many"],
+)
+def test_several_processes_write_the_same_rows_as_one(source, tmp_path, monkeypatch, counts):
+    def place(count, processes):
+        told, folder = [], tmp_path / f"{count}-by-{processes}"
+        copy = stack.enter_context(States(folder / "old", states.partition_count))
+        copy.at_ms = states.at_ms
+        for number in states.replicas:
+            copy.add(number, states.file_of(number))
+        options = {"drop_runs": True, "processes": processes}
+        placing = repartitioned(copy, count, folder / "new", told.append, **options)
+        made, *counted = stack.enter_context(placing)
+        copy.close()
+        return made, (counted, sum(told), {n: each.digest() for n, each in made.replicas.items()})
+
+    # Only in this process, so the batches end at other places than those of the workers.
+    monkeypatch.setattr("cluster.restore.moving._BATCH_BYTES", 20_000)
+    with ExitStack() as stack:
+        states = stack.enter_context(replayed(chain_to(choose(source.backup)), tmp_path))
+        Offline(states).settle()
+        for count, processes in counts:
+            states.store()
+            single, wanted = place(count, 1)
+            single.close()
+            states, found = place(count, processes)
+            assert found == wanted
+
+
 @pytest.mark.parametrize("release", ["0.1.0", "0.4.0", "0.7.0"])
 def test_states_of_earlier_releases_keep_their_level_and_expire_nothing(release, tmp_path):
     kept = Kept(HERE / release / "stopped", tmp_path)
@@ -195,7 +230,8 @@ async def test_runs_are_dropped_only_on_demand_where_their_ids_fit_no_partition(
     assert refused.exit_code == 1
     assert "a power of two, such as 4 or 8, or add --drop-runs" in refused.stderr
 
-    async with restored(source, tmp_path / "new", 6, "--drop-runs") as (client, report):
+    options = ("--drop-runs", "--processes", 2)
+    async with restored(source, tmp_path / "new", 6, *options) as (client, report):
         assert report["dropped_runs"] == len(runs) - len(schedules)
         found = [each async for each in client.export()]
         left = [each for each in found if each["type"] == "run" and each["namespace"] != TICKING]

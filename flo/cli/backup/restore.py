@@ -39,6 +39,13 @@ if TYPE_CHECKING:
     help="Number of partitions of the new cluster. [as before]",
 )
 @click.option(
+    "--processes",
+    metavar="N",
+    type=click.IntRange(1, 64),
+    help="With --partitions: processes that fill the new partitions. [one per core, at most 8;"
+    " fewer for little data]",
+)
+@click.option(
     "--drop-runs",
     is_flag=True,
     help="With --partitions: leave out the runs of functions, if they cannot be moved.",
@@ -80,6 +87,7 @@ def restore_command(
     data_dir: Path,
     at: int | None,
     partitions: int | None,
+    processes: int | None,
     drop_runs: bool,
     cluster: str | None,
     replication: int | None,
@@ -119,6 +127,7 @@ def restore_command(
         allow_empty,
         allow_mismatch,
         tuple(map(_place, stop_before)),
+        processes,
     )
     with failures(settings, data_dir, advice=ADVICE):
         try:
