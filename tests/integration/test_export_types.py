@@ -52,7 +52,7 @@ def test_all_types_move_to_other_partitions(before_runs, tmp_path):
 
     third = LocalCluster(1, 5, tmp_path)
     words = ("--data-dir", str(third.directory / "node-1"), "--partitions", "5")
-    restored = PRESENT.flo("restore", backup, *words)
+    restored = PRESENT.flo("restore", backup, *words, "--processes", "2")
     assert restored.returncode == 0, restored.stderr
     with third, connect(third) as client:
         assert (databases(client), client.dbsize()) == (expected, 6)
