@@ -1,9 +1,10 @@
-"""The finding about backups."""
+"""The findings about backups, and the freeze before a last one."""
 
 from cluster.findings.cluster_view import Known, newest_cut
-from cluster.findings.rows import Trouble, span
+from cluster.findings.rows import Trouble, about, span
 
 GRACE_S = 3_600
+UNFREEZE = "run `flo cluster unfreeze`, unless a restored cluster replaces this one"
 
 
 def late(known: Known) -> list[Trouble]:
@@ -20,3 +21,8 @@ def late(known: Known) -> list[Trouble]:
             " no more backups are wanted, say so with `flo backup forget`",
         )
     ]
+
+
+def frozen(known: Known) -> list[Trouble]:
+    numbers = sorted({number for each in known.nodes for number in each.vitals.frozen})
+    return [about(numbers, Trouble("frozen, so writes are refused", UNFREEZE))] if numbers else []

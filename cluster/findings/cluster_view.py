@@ -272,6 +272,8 @@ class Vitals(NamedTuple):
     """The worst cases in the partitions that it leads."""
     compaction_lacks_bytes: int = 0
     """The free space that it lacks to compact a state."""
+    frozen: tuple[int, ...] = ()
+    """The frozen ones of the partitions that it leads."""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""
@@ -287,6 +289,7 @@ class Vitals(NamedTuple):
             "behind": list(self.behind),
             "uncopied": list(self.uncopied),
             "distant": list(self.distant),
+            "frozen": list(self.frozen),
             "busy": [each._asdict() for each in self.busy],
             "stalled": [each._asdict() for each in self.stalled],
             "restarting": [each._asdict() for each in self.restarting],
@@ -339,7 +342,7 @@ def vitals_of(document: object) -> Vitals:
     """Reads `Vitals.document`. What a node of another release leaves out, adds, or tells in another
     form is passed over."""
     told = _fields(document, Vitals())
-    for name in ("missing", "behind", "uncopied", "distant"):
+    for name in ("missing", "behind", "uncopied", "distant", "frozen"):
         told[name] = tuple(each for each in _items(told, name) if type(each) is int)
     told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
     told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))

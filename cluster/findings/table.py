@@ -14,7 +14,7 @@ from cluster.findings.access import (
     open_to_network,
     unusable,
 )
-from cluster.findings.backups import late
+from cluster.findings.backups import UNFREEZE, frozen, late
 from cluster.findings.cluster_view import Known, Partition
 from cluster.findings.disks import filling, full, no_boot_id, no_room_to_compact, slow_syncs
 from cluster.findings.functions import (
@@ -291,6 +291,14 @@ TABLE: tuple[Row, ...] = (
         "a node cannot use the changed files of its certificate",
         unusable,
         "correct the file that the finding names, before the node is restarted",
+        is_lasting=True,
+    ),
+    Row(
+        "cluster_frozen",
+        "advisory",
+        "partitions refuse writes after `flo cluster freeze`",
+        frozen,
+        UNFREEZE,
         is_lasting=True,
     ),
     Row(

@@ -11,7 +11,7 @@ from typing import Final
 
 from cluster.gate.refusals import TURNED_AWAY
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.status import Ran, Reason, Refusal, Status
+from flo.wire.status import FROZEN_STATUS, Ran, Reason, Refusal, Status
 
 BOUNDS_S: Final[tuple[float, ...]] = (
     *(0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025),
@@ -22,7 +22,7 @@ OWN: Final = "node"
 """The door of requests that a node makes for itself."""
 RESP: Final = "resp"
 DOORS: Final = ("flo", RESP, "http", "websocket")
-REASONS: Final = ("overload", "disk", "no_leader", "level")
+REASONS: Final = ("overload", "disk", "no_leader", "level", "frozen")
 NOT_TIMED: Final = 0.0
 """In place of the start of a request that may block."""
 
@@ -119,7 +119,7 @@ def _reason_of(refusal: Refusal) -> str:
     if refusal.status == Status.OVERLOADED:
         return "overload"
     if refusal.reason == Reason.WRITES_STOPPED:
-        return "disk"
+        return "frozen" if refusal.status == FROZEN_STATUS else "disk"
     if refusal.reason == Reason.LEADER_UNKNOWN:
         return "no_leader"
     is_too_new = "upgrade" in refusal.message or refusal.message == TURNED_AWAY[Reason.UNKNOWN_OP]

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.state.commands import GROUP_LOCKED
 from flo.wire.messages.access import RIGHT_NAMES
-from flo.wire.status import Ran, Reason, Refusal, Status
+from flo.wire.status import FROZEN_STATUS, Ran, Reason, Refusal, Status
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -219,6 +219,12 @@ TURNED_AWAY: dict[int, str] = {
 }
 """Codes of a leader that did not take the command: an earlier copy of it may have run."""
 
+FROZEN = Refusal(
+    Reason.WRITES_STOPPED,
+    Ran.NO,
+    "the cluster is frozen: it accepts writes again after `flo cluster unfreeze`",
+    FROZEN_STATUS,
+)
 OTHER_OPERATION = Refusal(
     Reason.CONFLICTING_FIELDS,
     Ran.NO,

@@ -83,6 +83,9 @@ class Monitor:
         self._parts.describe.refreshed = self._refreshed
 
     def _refreshed(self, vitals: "Vitals") -> "Vitals":
+        partitions = self._parts.partitions
+        frozen = [each for each in sorted(self._led()) if partitions[each].replica.refuses_writes]
+        vitals = vitals._replace(frozen=tuple(frozen))
         return with_control(self._sources, with_last_cut(self._sources, vitals))
 
     def tick(self, late_s: float) -> None:

@@ -9,7 +9,7 @@ from cluster.levels import RUNS
 from cluster.partition.transactions import PROPOSE
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transaction.layouts import TXN_COMMIT
-from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN
+from cluster.state.commands import BELOW_FLOOR, FROZEN, SESSION_UNKNOWN
 from flo.wire.runs.run_ops import COMMIT
 from flo.wire.status import Reason
 
@@ -33,6 +33,7 @@ _NOT_RUN = (
     Reason.UNKNOWN_OP,
     SESSION_UNKNOWN,
     BELOW_FLOOR,
+    FROZEN,
 )
 """Results which mean that the commit did not run: the transaction stays open."""
 

@@ -163,6 +163,11 @@ class Replica:
         return self._machine.level
 
     @property
+    def refuses_writes(self) -> bool:
+        """Whether `flo cluster freeze` is in force."""
+        return self._machine.context.freeze.is_on
+
+    @property
     def configuration(self) -> Configuration | None:
         """That of the last configuration entry; None before the first."""
         with self.view(whole=False) as (txn, _):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.levels import ACCESS, FIRST, NEWEST
+from cluster.levels import ACCESS, FIRST, FREEZES, NEWEST
 from cluster.primitives.context import Context
 from cluster.primitives.group.lease import lease_due
 from cluster.primitives.group.operations import GROUP_OPERATIONS
@@ -23,14 +23,17 @@ from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
 from cluster.primitives.redis.operations import REDIS_OPERATIONS
 from cluster.primitives.redis.rounds import EFFECTS
 from cluster.primitives.runs.lanes import LANE_TIMER, lane_due
+from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.operations import ENGINE_OPERATIONS, RUN_OPERATIONS, run_due
 from cluster.primitives.runs.record import RUN_TIMER
+from cluster.primitives.stream.layouts import STREAM_TRIM
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.primitives.stream.trim import AGE_TIMER, age_due
 from cluster.primitives.transaction.operations import TRANSACTION_OPERATIONS
 from cluster.primitives.transfer.operations import TRANSFER_OPERATIONS
 from cluster.state.commands import OPEN_SESSION
-from cluster.state.fields import HEAD, U64, is_row
+from cluster.state.fields import HEAD, U64, Number, is_row
+from cluster.state.freeze import FREEZE
 from cluster.state.machine import Rules, StateMachine
 from flo.wire.registry import OPS
 
@@ -47,8 +50,13 @@ def _open_session(context: Context, command: OpenSessionCommand) -> Result:
     return context.sessions.open(command[4], may_hide=context.level >= ACCESS)
 
 
+def _freeze(context: Context, command: tuple[int, int, int, int, int, int]) -> Result:
+    return context.freeze.order(context.txn, command[4], is_on=command[5] == 1)
+
+
 OPERATIONS: Final = (
     Operation(OPEN_SESSION, "write", (U64,), _open_session, requests=()),
+    Operation(FREEZE, "write", (U64, Number(0, 1)), _freeze, requests=(), level=FREEZES),
     *KV_OPERATIONS,
     *TRANSACTION_OPERATIONS,
     *QUEUE_OPERATIONS,
@@ -173,6 +181,16 @@ def work_of(command: tuple[object, ...]) -> int:
     return work
 
 
+def _runs_frozen(command: tuple[object, ...]) -> bool:
+    """Posts belong to writes from before the freeze. A script without effects is a read, and so is
+    the dry run of a trim, with which clients count records."""
+    if command[0] == EFFECTS:
+        return not command[7]
+    if command[0] == STREAM_TRIM:
+        return bool(command[11])
+    return command[0] in (FREEZE, OPEN_SESSION, DELIVER, DELIVERED)
+
+
 RULES: Final = Rules(
     handlers={code: each.run for code, each in COMMANDS.items()},
     field_counts={code: 4 + len(each.layout) for code, each in COMMANDS.items()},
@@ -186,6 +204,7 @@ RULES: Final = Rules(
         LANE_TIMER: lane_due,
     },
     rows_of=rows_of,
+    runs_frozen=_runs_frozen,
     before_timers=EFFECTS,
 )
 

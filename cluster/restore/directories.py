@@ -17,6 +17,7 @@ from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS
 from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.states import States
+from cluster.state.freeze import FREEZE_KEY
 from cluster.state.machine import CONFIGURATION_KEY, skip_numbers
 from cluster.state.store import Table
 from cluster.storage.files import DiskStorage, sync_path
@@ -102,6 +103,7 @@ def _write_snapshots(states: States, number: int, paths: list[Path]) -> Snapshot
             # The former replicas would be the only voters. The row of members may stay: it names
             # the former cluster's id, so nodes ignore it.
             txn.delete(Table.META, CONFIGURATION_KEY)
+            txn.delete(Table.META, FREEZE_KEY)
     finally:
         store.discard()
     snapshots = DiskSnapshots(snapshot_folder(paths[0], number), store.copy_to)

@@ -17,6 +17,7 @@ from cluster.primitives.transfer.export_runs import EXPORT_RUNS
 from cluster.primitives.view import Result, View
 from cluster.restore.states import States
 from cluster.state.commands import Command, encode_entry
+from cluster.state.freeze import FREEZE
 from cluster.state.machine import StateMachine
 from cluster.storage.records import COMMANDS_KIND, Entry
 from flo._backup.files import BackupError
@@ -33,6 +34,7 @@ from flo.wire.status import Refusal
 
 _PAGE_BYTES, _PAGES_BYTES = 256 << 10, 16 << 20
 _ANSWER_BYTES = 4 << 20
+_LAST_SERIAL = 1 << 63
 
 
 def read_page(view: View, read: ExportRead, partition_count: int) -> ExportPage:
@@ -64,6 +66,8 @@ class Offline:
         """
         for number in self.partitions:
             self.apply(number)
+            if self.states.replicas[number].refuses_writes:  # Following events takes writes.
+                self.apply(number, (FREEZE, 0, 0, 0, _LAST_SERIAL, 0))
         self._deliver_all()
         try:
             asyncio.run(self._follow_events())

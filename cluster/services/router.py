@@ -1,5 +1,6 @@
 """Sends each request to where it runs: to one partition, to several, or on this node itself."""
 
+from functools import partial
 from random import Random
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Protocol, cast
@@ -19,6 +20,7 @@ from cluster.routing.gather import Gather
 from cluster.routing.node_sessions import new_token
 from cluster.services.action_calls import ActionCalls
 from cluster.services.authorization import Confinement
+from cluster.services.freeze_calls import freeze_all
 from cluster.services.import_calls import code_of_import, refuse_import, refuse_page
 from cluster.services.key_calls import KeyCalls
 from cluster.services.later_fields import falling_back, has_later_fields, without_later_fields
@@ -44,6 +46,7 @@ from flo.wire.messages.export import (
 )
 from flo.wire.messages.kv import NamespaceList, NamespaceSet, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.messages.kv_watch import KvDeletePrefix, KvWatch
+from flo.wire.messages.member import ClusterFreeze
 from flo.wire.messages.node import (
     ClusterIdentity,
     ClusterIdentityRequest,
@@ -170,6 +173,7 @@ class Router:
             TxnCommitPosts: self._transactions.commit,
             TxnRollback: self._transactions.rollback,
             wire.ClusterStatusRequest: self._cluster_status,
+            ClusterFreeze: partial(freeze_all, dispatcher, partition_count),
             NamespaceList: namespaces.list,
             NamespaceSet: namespaces.set,
             ExportRead: self._export,

@@ -44,6 +44,8 @@ EMPTY: Final = 1003
 number can run again when there is data."""
 GROUP_LOCKED: Final = 1004
 """The exclusive group has its maximum of standby consumers."""
+FROZEN: Final = 1005
+"""The partition is frozen. This result is not stored, so the command can run after the freeze."""
 CONSUMED: Final = b"consumed"
 """Marks a result whose messages were deleted from their queue, so that only the result has them."""
 REPLIES: Final = b"replies"

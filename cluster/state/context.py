@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.levels import FIRST
+from cluster.state.freeze import Freeze
 from cluster.state.garbage import Garbage
 from cluster.state.recent import RecentChanges
 from cluster.state.sessions import Sessions
@@ -31,6 +32,7 @@ class BaseContext:
     """
 
     __slots__ = (
+        "freeze",
         "garbage",
         "last_id",
         "level",
@@ -49,6 +51,7 @@ class BaseContext:
     def __init__(self, drops: Mapping[Table, Drop]) -> None:
         """`drops`: functions that delete further rows together with a garbage row, by table."""
         self.sessions = Sessions()
+        self.freeze = Freeze()
         self.timers = Timers()
         self.garbage = Garbage(drops)
         self.stamp_ms = 0
@@ -80,6 +83,7 @@ class BaseContext:
         self.touched = {}
         self.recent.begin(self.revision)
         self.sessions.load(txn, last_session)
+        self.freeze.load(txn)
         self.timers.load(txn)
         self.garbage.load(txn)
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from cluster.levels import FIRST, NEWEST, decode_level, founds, too_new
 from cluster.state.checksum import seal, unseal
-from cluster.state.commands import EMPTY, decode_entry
+from cluster.state.commands import EMPTY, FROZEN, decode_entry
 from cluster.state.errors import UnknownCommand
 from cluster.state.store import Table
 
@@ -35,6 +35,8 @@ class Rules(NamedTuple):
     """Handlers by timer kind."""
     rows_of: Callable[[DecodedCommand], int]
     """Approximate number of further rows that a command may touch."""
+    runs_frozen: Callable[[DecodedCommand], bool]
+    """Whether a command also runs in a frozen partition."""
     before_timers: int = 0
     """The code of commands that begin an entry, and must find the state that the last one left."""
 
@@ -96,6 +98,7 @@ class StateMachine:
         self._handlers, self._field_counts = rules.handlers, rules.field_counts
         self._timers, self._before_timers = rules.timers, rules.before_timers
         self._rows_of = rules.rows_of
+        self._runs_frozen = rules.runs_frozen
         self._applied_bytes = 0
         self._newest_level = newest_level
         self._context = context
@@ -209,7 +212,7 @@ class StateMachine:
     def _apply_commands(self, txn: WriteTransaction, index: int, payload: bytes) -> list[Result]:
         context = self._context
         stamp_ms, commands = decode_entry(payload, self._field_counts)
-        handlers, sessions = self._handlers, context.sessions
+        handlers, sessions, freeze = self._handlers, context.sessions, context.freeze
         # Leaders' clocks differ, so all replicas keep the time from going back in the same way.
         context.begin_entry(txn, index, max(context.stamp_ms, stamp_ms))
         results: list[Result] = []
@@ -220,6 +223,8 @@ class StateMachine:
                 are_timers_due = False
                 context.timers.run(context, self._timers)
             result = sessions.admit(session_id, sequence, command[3]) if session_id else None
+            if freeze.is_on and result is None and not self._runs_frozen(command):
+                result = (FROZEN,)
             if result is None:
                 result = handlers[code](context, command)
                 if session_id and cast(int, result[0]) != EMPTY:

@@ -272,6 +272,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node cannot use the changed files of its certificate"
           description: "Run `flo doctor`. To do: correct the file that the finding names, before the node is restarted."
+      - alert: FloClusterFrozen
+        expr: max by (job, code) (flo_findings{code="cluster_frozen"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: partitions refuse writes after `flo cluster freeze`"
+          description: "Run `flo doctor`. To do: run `flo cluster unfreeze`, unless a restored cluster replaces this one."
       - alert: FloFunctionFailing
         expr: max by (job, code) (flo_findings{code="function_failing"}) > 0
         for: 5m

@@ -29,6 +29,7 @@ _ERROR_OF_REASON: dict[Reason, type[ServerError]] = {
     Reason.NO_SUCH_TRANSACTION: NoSuchTransactionError,
     Reason.WRONG_ROUTING_KEY: CrossShardError,
     Reason.TXN_TOO_LARGE: TransactionTooLargeError,
+    Reason.WRITES_STOPPED: UnavailableError,
 }
 
 _ERROR_OF_STATUS: dict[Status, type[ServerError]] = {

@@ -14,7 +14,7 @@ from flo.exceptions import (
     ValidationError,
     ValueTooLargeError,
 )
-from flo.wire.status import STATUS_OF_REASON, Ran, Reason, Status
+from flo.wire.status import FROZEN_STATUS, STATUS_OF_REASON, Ran, Reason, Status
 
 Headers: TypeAlias = Sequence[tuple[bytes, bytes]]
 Document: TypeAlias = dict[str, object]
@@ -110,6 +110,8 @@ def problem_of(
     if isinstance(error, UnauthorizedError) and reason in (None, Reason.UNCLASSIFIED):
         return ProblemError(403, "forbidden", str(error), ran=ran)
     status = _status_of(reason, ran)
+    if status == 507 and isinstance(error, ServerError) and error.status_code == int(FROZEN_STATUS):
+        status = 503
     if status == 409 and is_conditional and reason is not Reason.WRONG_TYPE:
         status = 412
     if status == 413 and not has_body:

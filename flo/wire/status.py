@@ -115,12 +115,17 @@ V1_STATUS_OF_REASON: dict[Reason, Status] = {
     Reason.WRONG_ROUTING_KEY: Status.CROSS_SHARD_TRANSACTION,
 }
 
+FROZEN_STATUS = Status.RATE_LIMITED
+"""With `WRITES_STOPPED`: the cluster is frozen. It is the only status that our client of every
+release raises at once, and yet as retryable, so that workers continue."""
+
 
 class Refusal(NamedTuple):
     """Any answer but success.
 
     `wire_status` is set only if the status is more specific than the reason (reason UNCLASSIFIED,
-    and plain v1 answers, which have no reason); otherwise the reason determines the status.
+    `FROZEN_STATUS`, and plain v1 answers, which have no reason); otherwise the reason determines
+    the status.
     """
 
     reason: Reason

@@ -42,7 +42,7 @@ OTHER_COMMANDS = {
     "": "bench chaos import node restore up",
     "action": "delete invoke register",
     "backup": "create follow forget",
-    "cluster": "compact drain rebalance remove set",
+    "cluster": "compact drain freeze rebalance remove set unfreeze",
     "event": "emit",
     "key": "create remove require",
     "kv": "begin commit delete incr jdel jset persist rollback set touch",

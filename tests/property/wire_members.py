@@ -13,6 +13,7 @@ _OWN = {
         st.lists(_ZONE, max_size=3).map(tuple),
         st.booleans(),
     ),
+    members.ClusterFreeze: (st.booleans(), st.integers(0, 2**63 - 1)),
     members.MembersRead: (),
     members.NodeCompact: (st.integers(1, members.NODE_ID_MAX), st.booleans()),
 }

@@ -10,6 +10,7 @@ from flo.cli.cluster import overview
 from flo.cli.cluster import steps as cluster_steps
 from flo.cli.cluster.calls import NODE_TIMEOUT_MS as NODE_TIMEOUT_MS
 from flo.cli.cluster.compact import compact
+from flo.cli.cluster.freeze import freeze, unfreeze
 from flo.cli.cluster.overview import Object, Partition, Replica, Views
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
@@ -43,7 +44,7 @@ def cluster_group() -> None:
     """
 
 
-for _command in (*cluster_changes.COMMANDS, compact):
+for _command in (*cluster_changes.COMMANDS, compact, freeze, unfreeze):
     cluster_group.add_command(_command)
 
 
@@ -74,7 +75,7 @@ def status(settings: Settings, *, check: bool) -> None:
         "moving": [{"partition", "voters", "learners", "planned", "planned_voters"}]} or null,
       "upgrade": text or null, "last_backup": {"at_ms", "every_ms"} or null, "problems": [texts],
       "findings": [{"code", "severity", "sentence", "advice", "nodes": [ids],
-        "partitions": [numbers]}]}
+        "partitions": [numbers]}], "frozen": [partitions]}
 
     \b
     Example: flo cluster status --check
@@ -136,7 +137,12 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
         "last_backup": overview.newest_cut(views).last_backup(),
         "problems": [each.sentence for each in found if each.is_problem],
         "findings": [each.document() for each in found],
+        "frozen": _frozen(found),
     }
+
+
+def _frozen(found: "list[Finding]") -> list[int]:
+    return [number for each in found if each.code == "cluster_frozen" for number in each.partitions]
 
 
 def _print(views: Views, partitions: list[Partition], found: "list[Finding]") -> None:
@@ -174,6 +180,8 @@ def _print(views: Views, partitions: list[Partition], found: "list[Finding]") ->
         every_ms = newest.backup_every_ms
         expected = f"one is expected every {span(every_ms)}" if every_ms else "no other is expected"
         echo("", f"last backup: {moment(newest.last_cut_ms)}; {expected}")
+    if frozen := _frozen(found):
+        echo("", f"frozen: {len(frozen)} of {first.get('partition_count')} partitions")
     if found:
         echo("", "problems:" if any(each.is_problem for each in found) else "advisories:")
     for each in found:

@@ -23,10 +23,12 @@ _STEPS = Many(Answer(members.PlanStep), U32_MAX)
 _CHANGED = Answer(members.MembersChanged, steps=_STEPS)
 _STATE = Answer(members.MembersState, nodes=Many(Answer(members.MemberRow), U32_MAX), moving=_STEPS)
 COMPACT: Final = Record(members.NodeCompact, Int(1, members.NODE_ID_MAX), Bool())
+_FREEZE = Record(members.ClusterFreeze, Bool(), Int(0, 2**63 - 1))
 _READ, _WRITE = Traits("read", "none", True), Traits("write", "none", True)
 
 ROWS: Final[tuple[Op, ...]] = (
     node_row(0xF0B0, "cluster.change", _WRITE, _CHANGE, _CHANGED),
     node_row(0xF0B1, "cluster.members", _READ, Record(members.MembersRead), _STATE),
     node_row(0xF0B2, "cluster.compact", _READ, COMPACT, Answer(members.NodeSpace)),
+    node_row(0xF0B3, "cluster.freeze", _WRITE, _FREEZE, Answer(members.FreezeState)),
 )

@@ -61,6 +61,8 @@ def encode_answer(
     Raises `LocalProtocolError` for a result that the revision cannot express.
     """
     if isinstance(answer, Refusal):
+        if answer.reason is Reason.WRITES_STOPPED and not extended:
+            answer = answer._replace(wire_status=None)  # `FROZEN_STATUS` is for our own client.
         if op.code == _INVOKE and revision == 1 and not extended:
             return response_frame(1, request_id, answer.v1_status, answer.message.encode())
         return encode_refusal(revision, request_id, answer, extended=extended)

@@ -109,8 +109,25 @@ class NodeSpace(NamedTuple):
     """Why it has left one out; empty if it has not."""
 
 
-MemberBody: TypeAlias = MembersChange | MembersRead | NodeCompact
-MemberResult: TypeAlias = MembersChanged | MembersState | NodeSpace
+class ClusterFreeze(NamedTuple):
+    """Orders all partitions to refuse writes, or to accept them again."""
+
+    is_on: bool
+    serial: int = 0
+    """A partition obeys only a higher one than it has seen, so 0 changes nothing."""
+
+
+class FreezeState(NamedTuple):
+    serial: int
+    """The highest of the partitions that have answered."""
+    others: tuple[int, ...]
+    """The partitions in which the order may not be in force."""
+    problem: str
+    """Why one has not answered; empty if all have."""
+
+
+MemberBody: TypeAlias = MembersChange | MembersRead | NodeCompact | ClusterFreeze
+MemberResult: TypeAlias = MembersChanged | MembersState | NodeSpace | FreezeState
 
 
 def zone_problem(zone: str) -> str | None:

@@ -141,3 +141,12 @@ async def test_the_way_out_of_a_lost_majority(three: Watched, tmp_path: Path, so
             assert (await client.kv.get("key")).value == b"kept"
         assert await new.findings("no_leader") == []
         await _knows_no_backup(new)
+
+
+async def test_cluster_frozen(one):
+    await one.start(1)
+    await one.ready()
+    await _json(one, "cluster", "freeze")
+    async with one.finding("cluster_frozen", "writes are refused") as found:
+        assert found["severity"] == "advisory"
+        await _json(one, "cluster", "unfreeze")

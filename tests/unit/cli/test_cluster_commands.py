@@ -102,6 +102,7 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
         "upgrade": "level 4, of Flo 0.2.0: in 60 s",
         "plan": None,
         "last_backup": None,
+        "frozen": [],
         "problems": [f"node 2 is unreachable: {why}", learning],
     }
     assert document["findings"][1] == {

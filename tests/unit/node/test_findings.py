@@ -253,6 +253,7 @@ CASES = [
         "no_room_to_compact",
         "node 3 cannot give the space",
     ),
+    (_nodes(vitals=Vitals(frozen=(1, 2))), "cluster_frozen", "partitions 1 and 2: frozen"),
     (_nodes(vitals=Vitals(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),
     (
         _nodes(vitals=Vitals(engine_failures=3, engine_ending="was killed by SIGSEGV")),

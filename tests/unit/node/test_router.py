@@ -74,6 +74,7 @@ from flo.wire.messages.kv import (
     TxnRollback,
 )
 from flo.wire.messages.kv_watch import KvDeletePrefix, KvTtl, KvWatch
+from flo.wire.messages.member import ClusterFreeze
 from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from flo.wire.messages.outcomes import Retries
 from flo.wire.messages.queue import (
@@ -132,6 +133,7 @@ RUN = derived_id(slot_of(NS, b"f", 4), NS, b"f", b"held")
 SLOT, TASK = slot_of_id(RUN), (NS, b"w", b"f", format_id(RUN).encode())
 BODIES: dict[int, Body] = {
     0x000: Ping(),
+    0xF0B3: ClusterFreeze(True, 1),
     0xF060: RedisRead(NS, slot_of(NS, b"k", 4), 0, pack([(b"GET", b"k")])),
     0xF061: RedisWrite(NS, slot_of(NS, b"k", 4), 0, pack([(b"INCR", b"k")])),
     0xF064: RedisTake(NS, slot_of(NS, b"l", 4), 0, pack([(b"BLPOP", b"l", b"0")])),

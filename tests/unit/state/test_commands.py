@@ -61,6 +61,7 @@ ALL: list[Command] = [
     json_set(b"k", b"$.a", b"1", bytes_max=2**32),
     json_delete(b"k"),
     open_session(2**64 - 1),
+    (0xF0B3, 0, 0, 0, 7, 1),
     (NAMESPACE_SET, 0, 0, 0, b"default", 2**64 - 1),
     (DELETE_PREFIX, 0, 0, 0, b"default", b"a/", b"a/7", 128),
     (TXN_COMMIT, 0, 0, 0, 2**64 - 1, ((PUT, *put(b"k", b"v")[4:]), (INCR, b"default", b"n", 1))),

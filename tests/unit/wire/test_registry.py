@@ -28,8 +28,11 @@ def test_a_row_is_complete(row: tuple[int, Op]) -> None:
     assert op.kind in ("read", "write", "node")
     assert op.routing in get_args(Routing)
     assert op.v1 is not None
-    is_of_cluster = op.name.startswith(
-        ("key.", "audit.", "backup.", "cluster.change", "cluster.members", "cluster.compact")
+    is_of_cluster = op.name.startswith(("key.", "audit.", "backup.")) or op.name in (
+        "cluster.change",
+        "cluster.members",
+        "cluster.compact",
+        "cluster.freeze",
     )
     assert (op.kind == "node" or is_of_cluster) == (op.routing == "none")
     assert op.idempotent or op.kind == "write"

@@ -15,4 +15,5 @@ EXAMPLES = {
         members.MembersState(True, (_NODE,), (_STEP,), (1, 2), 1, 13, 14, 14, False, "in 5 s"),
     ),
     "cluster.compact": (members.NodeCompact(2, True), members.NodeSpace(900, 300, 1, b"why")),
+    "cluster.freeze": (members.ClusterFreeze(True, 3), members.FreezeState(3, (1, 7), "why")),
 }

@@ -1,0 +1,50 @@
+"""Sends an order to freeze or unfreeze to all partitions but the control partition."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, cast
+
+from cluster.gate.refusals import refusal_of
+from cluster.state.freeze import FREEZE
+from flo.wire.messages.member import ClusterFreeze, FreezeState
+from flo.wire.status import Refusal
+
+if TYPE_CHECKING:
+    from cluster.gate.ask import Ask
+    from cluster.primitives.operation import DoneCallback
+    from cluster.routing.calls import Outcome
+    from cluster.routing.dispatch import Dispatcher
+
+
+def freeze_all(dispatcher: Dispatcher, partition_count: int, ask: Ask, done: DoneCallback) -> None:
+    order = cast(ClusterFreeze, ask.body)
+    outcomes: dict[int, Outcome] = {}
+
+    def answered(partition: int, outcome: Outcome) -> None:
+        outcomes[partition] = outcome
+        if len(outcomes) == partition_count:
+            done(_state_of(order, outcomes))
+
+    if order.serial and ask.caller is not None:
+        ask.caller.audit("cluster.freeze" if order.is_on else "cluster.unfreeze")
+    args = (order.serial, int(order.is_on))
+    for number in range(partition_count):
+        dispatcher.write(number, FREEZE, args, ask.context, partial(answered, number))
+
+
+def _state_of(order: ClusterFreeze, outcomes: dict[int, Outcome]) -> FreezeState:
+    serial, problem = 0, ""
+    others: list[int] = []
+    for partition in sorted(outcomes):
+        outcome = outcomes[partition]
+        if isinstance(outcome, Refusal):
+            problem = problem or outcome.message
+        elif outcome[0] != 0:
+            problem = problem or refusal_of(outcome).message
+        else:
+            serial = max(serial, cast(int, outcome[1]))
+            if outcome[1] == order.serial and bool(outcome[2]) == order.is_on:
+                continue
+        others.append(partition)
+    return FreezeState(serial, tuple(others), problem)
