@@ -36,6 +36,7 @@ from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
 from cluster.raft.types import InvariantBrokenError
 from cluster.upkeep.damage import RepairAdvice
+from cluster.upkeep.scrubbing import Scrubbing
 from cluster.util.addresses import Address
 from cluster.util.clock import Clock, SystemClock
 from flo.wire.dialects import DIALECTS
@@ -144,6 +145,8 @@ class NodeCore:
         for partition in self._parts.groups.values():
             partition.transfer.close()
         self._parts.compaction.stop()
+        self._parts.checkpointing.stop()
+        self._parts.repairs.stop()
         self._parts.backups.stop()
         for executor in self._executors:
             await self._loop.run_in_executor(None, executor.shutdown)
@@ -168,6 +171,7 @@ class NodeCore:
         self._executors = (
             ThreadPoolExecutor(max_workers=2, thread_name_prefix="flo-disk"),
             ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-snapshot"),
+            ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-checkpoint"),
         )
         topology = Topology(config, data.directory.founding, data.directory.document)
         handler = NodePeerHandler(
@@ -196,10 +200,12 @@ class NodeCore:
             self._clock,
             SystemRandom(),
             self._network,
-            *self._executors,
+            self._executors[0],
+            self._executors[1],
             self._loop.call_soon,
             self._loop.call_soon_threadsafe,
             self._loop.call_later,
+            self._executors[2],
         )
         try:
             self._parts = Assembly(
@@ -245,6 +251,7 @@ class NodeCore:
             clock=self._clock,
             is_new=data.is_new,
         )
+        self._scrubbing = Scrubbing(self.partitions, self._clock, SystemRandom())
         self._reports = handler.reports
         self._duties = Duties(self._parts, topology, handler.reports, self._api)
         self._gateway = self._new_gateway(topology)
@@ -351,6 +358,7 @@ class NodeCore:
                 self.router.secrets.wrap_retired()
         if not self._parts.lull.spares_tick:
             self._advice.tell_broken(self._parts.groups)
+        self._scrubbing.tick()
         self._chronicle.tick()
         self._addresses.tick()
         self._identity.tick()

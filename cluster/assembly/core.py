@@ -13,13 +13,14 @@ from cluster.assembly.compact_calls import CompactCalls
 from cluster.assembly.members import Members
 from cluster.assembly.partition_factory import PartitionMaker
 from cluster.assembly.status import NodeDescription
+from cluster.backup.repairs import Repairs
 from cluster.backup.service import Backups
 from cluster.control.devices import Flusher
 from cluster.control.keyring import Keyring
 from cluster.control.topology import CONTROL
 from cluster.control.upgrade import Upgrade
 from cluster.gate.admission import Admission
-from cluster.levels import ACCESS, LEVELS
+from cluster.levels import ACCESS, CHECKPOINTS, LEVELS
 from cluster.membership.leadership import Leadership
 from cluster.partition.alarm import Alarm
 from cluster.partition.postman import Postman
@@ -37,6 +38,7 @@ from cluster.services.scan_cursors import ScanCursors
 from cluster.storage.files import free_bytes
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_errors import WalFailed
+from cluster.upkeep.checkpointing import Checkpointing
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import INSTALLING, Compaction
 from cluster.upkeep.lull import Lull
@@ -119,6 +121,14 @@ class Assembly:
         self._route(self._serve(), keyring or Keyring())
         self.members.serve(self.router)
         self.backups = Backups(topology, data, devices, self)
+        self.repairs = Repairs(
+            topology,
+            self.partitions,
+            self.compaction,
+            self.backups.calls,
+            pulses=handler.pulses,
+            is_replaceable=self.is_replaceable,
+        )
         self.reclaiming = Reclaiming(
             self.partitions,
             self.compaction,
@@ -141,10 +151,19 @@ class Assembly:
             executor=devices.executor,
             timing=self.timing,
         )
+        self.checkpointing = Checkpointing(
+            self.groups,
+            data.checkpoints_of,
+            clock=clock,
+            executor=devices.checkpoint_executor or devices.snapshot_executor,
+            call_soon_threadsafe=devices.call_soon_threadsafe,
+            on_failure=self._on_failure,
+        )
         self.compaction = Compaction(
             wal=data.wal,
             partitions=self.groups,
             host=self,
+            checkpointing=self.checkpointing,
             clock=clock,
             executor=devices.snapshot_executor,
             call_soon_threadsafe=devices.call_soon_threadsafe,
@@ -330,6 +349,14 @@ class Assembly:
     def can_rebuild(self) -> bool:
         return self._data.can_rebuild
 
+    def is_replaceable(self, partition: int) -> bool:
+        topology = self._topology
+        if self._data.directory.level < CHECKPOINTS:
+            return False
+        # A cluster that grows from one node has the plan before it has the replicas.
+        has_grown = len(topology.configurations[partition].voters) > 1
+        return has_grown and topology.document.can_spare_replica(partition)
+
     def state_bytes(self) -> int:
         return self._data.state_bytes()
 
@@ -401,12 +428,14 @@ class Assembly:
             self.members.tick()
             self.upgrade.tick()
             has_work = self.compaction.has_work or self.storing.is_behind
-            has_work = has_work or bool(self.reclaiming.left)
+            has_work = has_work or bool(self.reclaiming.left) or self.repairs.has_work
             self.lull.tick(self.turns.count, has_work=has_work)
             if not self.lull.spares_tick:
                 self.storing.tick()
                 self.reclaiming.tick()
+                self.checkpointing.tick()
                 self.compaction.tick()
+                self.repairs.tick()
         except Exception as error:
             # After a failed sync or a bug, the content of the store is uncertain.
             self._on_failure(error)

@@ -10,9 +10,10 @@ restore.part                 `flo restore` has not finished this directory
 initialized                  the write-ahead log has existed: if it is missing, data is lost
 wal/                         the log of all partitions
 state/NNNN/                  the LMDB state of partition NNNN; 65535 is the control partition
-snapshots/NNNN/              its newest snapshot (`cluster/storage/snapshots.py`)
+snapshots/NNNN/              its snapshot, if it has one (`cluster/storage/snapshots.py`)
 """
 
+import errno
 import logging
 import os
 import shutil
@@ -25,21 +26,31 @@ import lmdb
 
 from cluster.assembly.bootstrap import RESTORING as RESTORING
 from cluster.assembly.bootstrap import open_directory
+from cluster.control.document import founding_document
 from cluster.control.key_file import load_keys, store_keys
 from cluster.control.keyring import Keyring
 from cluster.control.placement import PlacementError
 from cluster.control.topology import CONTROL
 from cluster.errors import DataDamagedError, StartError
-from cluster.levels import ACCESS, MEMBERS, NEWEST
+from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS, NEWEST
 from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
 from cluster.partition.store_pace import Rest, StorePace
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
+from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path
 from cluster.storage.lmdb_store import LmdbStore
+from cluster.storage.missing_store import MissingStore
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import DiskSnapshots, SnapshotDamaged
-from cluster.storage.trust import distrust, killed_by, opening
+from cluster.storage.trust import (
+    distrust,
+    is_suspect,
+    killed_by,
+    move_in,
+    opening,
+    take_second_kill,
+)
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import segment_sequence
@@ -51,6 +62,7 @@ from flo._util.system import read_boot_id
 if TYPE_CHECKING:
     from cluster.config.node import NodeConfig
     from cluster.gate.grants import KeyTable
+    from cluster.storage.checkpoints import Checkpoints
 
 logger = logging.getLogger("flo.node")
 
@@ -76,6 +88,8 @@ class NodeData:
         self._stores: dict[int, LmdbStore] = {}
         self.replicas: dict[int, Replica] = {}
         self.snapshots: dict[int, DiskSnapshots] = {}
+        self._moved: set[int] = set()
+        """The partitions whose snapshot has become their state, which is not open yet."""
         self._path = config.data_dir
         self._storage: DiskStorage | None = None
         try:
@@ -110,9 +124,6 @@ class NodeData:
                 f"{self._path / 'wal' / damage.file} is damaged at byte {damage.offset}:"
                 f" {damage.reason}"
             ) from damage
-        except SnapshotDamaged as bad_snapshot:
-            self.close()
-            raise DataDamagedError(str(bad_snapshot)) from bad_snapshot
         except (DirectoryInUse, SyncFailed, UnknownCommand, DataDirectoryError) as reason:
             self.close()
             raise StartError(str(reason)) from reason
@@ -186,6 +197,7 @@ class NodeData:
         """See `cluster.control.devices.Data`."""
         replica, store = self.replicas.pop(number, None), self._stores.pop(number, None)
         self.snapshots.pop(number, None)
+        self._moved.discard(number)
         if replica is not None:
             replica.abandon()
 
@@ -242,6 +254,11 @@ class NodeData:
         """Size of the live data of all partitions."""
         return sum(store.live_bytes for store in list(self._stores.values()))
 
+    def checkpoints_of(self, number: int) -> "Checkpoints | None":
+        """See `cluster.control.devices.Data`."""
+        store = self._stores.get(number)
+        return None if store is None or self.directory.level < CHECKPOINTS else store.checkpoints
+
     def reopen_from_snapshot(self, number: int) -> None:
         """Replaces a state by the newest snapshot, or by nothing if the log has everything; the
         state must not be in use. Blocks.
@@ -255,16 +272,37 @@ class NodeData:
                 replica.abandon()
             store.discard()
         snapshots = self.snapshots[number]
-        if snapshots.is_staged:
+        if snapshots.is_staged and snapshots.staged_path.exists():
             try:
                 self.replicas[number] = self._open_store(number, snapshots.staged_path, moves=True)
             finally:
                 snapshots.unstage()
             return
-        source = self._begin_anew(number)
-        if source is None:
-            distrust(state_folder(self._path, number))
+        is_in_place = number in self._moved and snapshots.latest is None
+        source = None if is_in_place else self._prepare_state(number)
         self.replicas[number] = self._open_store(number, source)
+        self._moved.discard(number)
+
+    def _prepare_state(self, number: int) -> Path | None:
+        """Returns the snapshot if it has to be copied."""
+        snapshots, folder = self.snapshots[number], state_folder(self._path, number)
+        verified = snapshots.latest if snapshots.is_staged else None
+        snapshots.unstage()
+        source = self._begin_anew(number) if verified is None else snapshots.path_of(verified)
+        if source is None:
+            distrust(folder)
+        if source is None or not snapshots.is_movable:
+            return source
+        try:
+            move_in(folder, source)
+        except OSError as error:
+            if error.errno != errno.EXDEV:
+                raise
+        finally:
+            if not source.exists():
+                snapshots.latest = None
+                self._moved.add(number)
+        return None if snapshots.latest is None else source
 
     def _open_snapshots(self, number: int) -> DiskSnapshots:
         return DiskSnapshots(
@@ -276,15 +314,25 @@ class NodeData:
     def _open_undamaged(self, number: int) -> Replica:
         try:
             return self._open_replica(number)
-        except CorruptState as error:
+        except (CorruptState, SnapshotDamaged) as error:
+            if self._is_replaceable(number):
+                logger.error("partition %d cannot start: %s", number, error)
+                self._forget_store(number)
+                machine = new_machine(partition=number, partition_count=self._partition_count)
+                return Replica(MissingStore(self.directory.level, str(error)), machine)
             self.close()
-            raise DataDamagedError(str(error), number) from error
+            state_of = number if isinstance(error, CorruptState) else None
+            raise DataDamagedError(str(error), state_of) from error
+
+    def _is_replaceable(self, number: int) -> bool:
+        document = self.directory.document or founding_document(self.directory.founding)
+        return self.directory.level >= CHECKPOINTS and document.can_spare_replica(number)
 
     def _open_replica(self, number: int) -> Replica:
         """Opens the existing state, or the snapshot if the state is missing, damaged, or older than
         the log."""
         folder = state_folder(self._path, number)
-        if killed_by(folder):
+        if killed_by(folder) or is_suspect(folder):
             self._suspect(number, folder)
         damage: CorruptState | None = None
         try:
@@ -294,6 +342,8 @@ class NodeData:
         if damage is not None:
             logger.error("%s. Snapshot and log have the same data, if they are intact", damage)
             self._forget_store(number)
+            if has_checkpoint(folder):
+                self._begin_anew(number)  # If this raises, the checkpoint must stay.
             distrust(folder)
             replica = self._open_store(number, None)
         snapshots = self.snapshots[number]
@@ -301,6 +351,7 @@ class NodeData:
         applied_index = replica.applied_index
         base_index = self.wal.group(number).base_index
         if applied_index < base_index and (latest is None or latest.last_index < base_index):
+            replica.abandon()
             raise SnapshotDamaged(
                 f"{snapshots.folder} lacks the snapshot of entry {base_index} or a"
                 f" later one: the state ends with entry {applied_index}, and the log no longer"
@@ -320,14 +371,18 @@ class NodeData:
         return self._open_store(number, source)
 
     def _suspect(self, number: int, folder: Path) -> None:
-        """Distrusts a state whose opening ended the node, unless it is the only copy: somebody else
-        may have killed the node."""
+        """Distrusts a state that was damaged, or whose opening ended the node, unless it is the
+        only copy: somebody else may have killed the node."""
+        what = "the node died while it opened" if killed_by(folder) else "there was a fault in"
         try:
             self._begin_anew(number)
         except SnapshotDamaged as missing:
-            logger.error("%s: the node died while it opened this state. %s", folder, missing)
+            if self._is_replaceable(number) and take_second_kill(folder):
+                raise CorruptState(f"{folder}: {what} this state, twice") from missing
+            why = "It returns to its checkpoint" if has_checkpoint(folder) else str(missing)
+            logger.error("%s: %s this state. %s", folder, what, why)
             return
-        logger.error("%s: the node died while it opened this state; it is rebuilt", folder)
+        logger.error("%s: %s this state; it is rebuilt", folder, what)
         distrust(folder)
 
     def _forget_store(self, number: int) -> None:
@@ -374,7 +429,10 @@ class NodeData:
                 self._stores[number] = store
                 machine = new_machine(partition=number, partition_count=self._partition_count)
                 pace = StorePace(self._unstored_bytes_max, SystemClock(), self._rest)
-                return Replica(store, machine, pace=pace)
+                replica = Replica(store, machine, pace=pace)
+                if has_checkpoint(path):
+                    store.checkpoints.index = replica.stored_index
+                return replica
         except CorruptState as error:
             raise CorruptState(f"partition {number}, {path / 'data.mdb'}: {error}") from error
 

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING
 from cluster.partition.partition import Partition
 from cluster.partition.transactions import Budget
 from cluster.raft.group import RaftGroup
+from cluster.storage.missing_store import MissingStore
+from cluster.upkeep.compaction import DAMAGED
 from cluster.util.byte_budget import Room
 
 if TYPE_CHECKING:
@@ -48,6 +50,8 @@ class PartitionMaker:
         """Creates a replica from its log and stored state."""
         data, devices = self._data, self._devices
         log, replica = data.wal.group(number), data.replicas[number]
+        store = replica.backing
+        damage = store.damage if isinstance(store, MissingStore) else None
         group = RaftGroup(
             replace(
                 self._group_config,
@@ -60,13 +64,13 @@ class PartitionMaker:
             clock=devices.clock,
             # Raft draws a timeout with every message, so avoid a system call for each.
             rng=Random(devices.rng.getrandbits(64)),
-            applied_index=replica.applied_index,
+            applied_index=replica.applied_index if damage is None else log.base_index,
             has_room=devices.network.has_room,
             configuration=replica.configuration,
             note_level=data.can_note_level,
             pulses=self._pulses,
         )
-        return Partition(
+        partition = Partition(
             number,
             group=group,
             log=log,
@@ -79,3 +83,6 @@ class PartitionMaker:
             room=self._commands_room,
             transaction_budget=self._transaction_budget,
         )
+        if damage is not None:
+            partition.retire(f"{DAMAGED} {damage}")
+        return partition

@@ -62,6 +62,7 @@ class Copies:
 
     def take(self, partition: Partition, asked: SnapshotTake) -> Result:
         latest, applied = partition.snapshots.latest, partition.replica.applied_index
+        self._compaction.retention.note_snapshot_use(asked.partition)
         is_wanted = (0 if latest is None else latest.last_index) < asked.least <= applied
         if is_wanted and partition.disk_full:
             raise OSError("the disk is full: free space there")
@@ -77,6 +78,8 @@ class Copies:
         if len(self._open) >= _OPEN_MAX:
             self._close(next(iter(self._open)))
         self._open[key] = source, self._clock.monotonic()
+        self._compaction.retention.note_snapshot_use(asked.partition)
+        self._compaction.retention.note_backup(asked.partition, source.info.last_index)
         size = source.info.size
         if asked.offset > size:
             message = f"offset {asked.offset}: the snapshot has {size} bytes"
@@ -93,6 +96,7 @@ class Copies:
             return refused(Reason.OUT_OF_RANGE, message)
         if first < log.first_index:
             return refused(Reason.NOT_FOUND, f"node {asked.node} has compacted entry {first}")
+        self._compaction.retention.note_backup(asked.partition, first - 1)
         committed = min(partition.group.commit_index, log.last_index)
         end = min(asked.last, committed, first + _ENTRIES_MAX) + 1
         records: list[bytes] = []

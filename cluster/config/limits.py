@@ -51,8 +51,7 @@ class Limits:
     apply_bytes_per_turn: int = 256 << 10
     scan_page_bytes_max: int = 200_000
     log_bytes_max: int = 256 << 20
-    """Size at which the log is compacted, or half of the states' size if that is more. Fast writes
-    raise it to at most four times the states, if the disk has room."""
+    """Size at which the log is compacted, unless `cluster/upkeep/compaction.py` needs more."""
     answer_bytes_max: int = 8 << 20
     """Maximum bytes of values in one answer, which is sent in one frame when another node leads the
     partition."""

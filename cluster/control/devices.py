@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from cluster.control.data_directory import DataDirectory
     from cluster.partition.replica import Replica
     from cluster.raft.types import NodeId
+    from cluster.storage.checkpoints import Checkpoints
     from cluster.storage.snapshots import Snapshots
     from cluster.storage.wal import Wal
     from cluster.util.clock import Clock
@@ -44,6 +45,8 @@ class Devices(NamedTuple):
     call_soon_threadsafe: Callable[[Callable[[], None]], object]
     call_later: Callable[[float, Callable[[], None]], object] | None = None
     """Without it, timers run only with ticks."""
+    checkpoint_executor: "Executor | None" = None  # noqa: UP037
+    """Syncs states. Without it, they wait for snapshots."""
 
 
 class Flusher:
@@ -87,6 +90,10 @@ class Data(Protocol):
     def can_rebuild(self) -> bool: ...
 
     def state_bytes(self) -> int: ...
+
+    def checkpoints_of(self, number: int) -> Checkpoints | None:
+        """None below the level of checkpoints, and for a state that is not open."""
+        ...
 
     def reopen_from_snapshot(self, number: int) -> None: ...
 

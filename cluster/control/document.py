@@ -73,6 +73,11 @@ class Document(NamedTuple):
     def partition_count(self) -> int:
         return len(self.plan) - 1
 
+    def can_spare_replica(self, partition: int) -> bool:
+        """Whether a node can wait for a peer's copy of a damaged state: the other planned voters
+        are a majority. It cannot do without the control partition."""
+        return partition != CONTROL and self.plan[partition].voter_count > 2
+
     def is_removed(self, node_id: int) -> bool:
         return self.version > 0 and node_id < self.next_id and node_id not in self.nodes
 

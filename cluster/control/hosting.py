@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from cluster.control.document import CONTROL
 from cluster.control.identity_row import is_only_row
 from cluster.raft.configuration import NUMBER_BITS
+from cluster.storage.missing_store import MissingStore
 from cluster.storage.sealed_files import DataDirectoryError
 
 if TYPE_CHECKING:
@@ -143,6 +144,8 @@ class Hosting:
         topology, members = self._topology, partition.group.members
         if number == CONTROL or topology.node_id in topology.document.plan[number].nodes:
             return False
+        if isinstance(partition.replica.backing, MissingStore):
+            return False  # Its state may have had a later configuration.
         committed = topology.configurations[number]
         is_newest = committed.entry > 0 and not members.current.is_after(committed)
         return is_newest and not committed.names(members.own)

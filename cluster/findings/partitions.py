@@ -7,6 +7,8 @@ from cluster.findings.nodes import CLOCKS_DIFFER_MS
 from cluster.findings.rows import RESTORE, Trouble, dropping, listed, span
 from cluster.util.failure import entry_in
 
+AWAITS_COPY = "its state is damaged; it gets a copy from the other replicas if they have a majority"
+
 
 def no_leader(partition: Partition) -> Iterable[Trouble]:
     if partition.has_leader:
@@ -91,6 +93,10 @@ def stopped(partition: Partition) -> Iterable[Trouble]:
 
 
 def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
+    if reason == AWAITS_COPY:
+        if has_majority:
+            return f"keep all other nodes running, and check the disk of node {node}"
+        return f"restart these nodes; if that does not help, {_way_out(1)}"
     entry = entry_in(reason)
     in_log = f"the log of node {node} names the file, and the commands that help"
     is_damage = reason.startswith("CorruptState:")

@@ -187,6 +187,10 @@ class Replication:
         follower = self._followers.get(peer)
         return 0 if follower is None else follower.acked
 
+    def any_lacks(self, index: int) -> bool:
+        """Whether a connected follower has not acknowledged this entry."""
+        return any(follower.acked < index for follower in self._linked)
+
     def level(self, peer: NodeId) -> int:
         """The last entry that `peer` has both synced and applied, by its last reply."""
         follower = self._followers.get(peer)

@@ -9,8 +9,11 @@ from cluster.partition.replica import Replica
 from cluster.raft.configuration import FOUNDING, ReplicaId, decode_configuration
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.replay import BATCH_BYTES
-from cluster.restore.states import States
+from cluster.restore.states import States, damage_of
+from cluster.state.checksum import unseal
 from cluster.state.errors import CorruptState
+from cluster.state.store import Table
+from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.records import Entry
 from cluster.storage.trust import killed_by
 from cluster.storage.wal import Wal
@@ -69,10 +72,11 @@ class NodeReplica:
 
     def _first_state(self, states: States) -> Replica:
         """The node's own state is the last choice: it has no digest, and in a snapshot of a volume
-        it may be torn although it has the present boot id."""
+        it may be torn although it has the present boot id, unless it has a checkpoint."""
         lack = f"{self.node.path} lacks the snapshot of entry {self.base:,} or a later one"
+        too_late = f"{self.node.path} has no state from before entry {self.end + 1}"
         if self._snapshot is not None and self._snapshot[0] > self.end:
-            lack = f"{self.node.path} has no state from before entry {self.end + 1}"
+            lack = too_late
         elif self._snapshot is not None and self._snapshot[0] >= self.base:
             try:
                 for _ in verified_blocks(self._snapshot[2]):
@@ -85,10 +89,15 @@ class NodeReplica:
             return states.add(self.number)
         own = self._trusted_state()
         if own is not None:
-            with suppress(CorruptState):
+            try:
                 replica = states.add(self.number, own)
                 if self.base <= replica.applied_index <= self.end:
+                    _check_rows(replica)
                     return replica
+                if replica.applied_index > self.end:
+                    lack = too_late
+            except CorruptState as damage:
+                lack = lack if self._snapshot else f"{own} is damaged: {damage_of(damage)}"
         raise BackupError(lack)
 
     def batches(self, after: int, last: int) -> Iterator[list[Entry]]:
@@ -108,9 +117,17 @@ class NodeReplica:
     def _trusted_state(self) -> Path | None:
         folder = state_folder(self.node.path, self.number)
         with suppress(OSError, ValueError):
-            is_clean = (folder / "clean").exists()
-            is_trusted = is_clean or (folder / "boot").read_text() == read_boot_id()
-            if is_trusted and not killed_by(folder):
+            is_synced = has_checkpoint(folder) or (folder / "clean").exists()
+            is_trusted = is_synced or (folder / "boot").read_text() == read_boot_id()
+            if is_trusted and (has_checkpoint(folder) or not killed_by(folder)):
                 (folder / "data.mdb").open("rb").close()
                 return folder / "data.mdb"
         return None
+
+
+def _check_rows(replica: Replica) -> None:
+    """Raises CorruptState, so that another node's copy is taken."""
+    with replica.backing.read() as txn:
+        for table in Table:
+            for key, value in txn.scan(table, b""):
+                unseal(table, key, value)

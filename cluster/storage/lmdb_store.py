@@ -1,14 +1,8 @@
-"""The state of a partition in LMDB: fast because it never syncs, safe because it is discarded if
-the operating system crashed or the disk failed.
+"""The state of a partition in LMDB.
 
-Commits only reach the page cache. A process crash loses nothing of that. An operating-system crash
-may keep any part of it, in any order, so the content is then deleted and rebuilt from the last
-snapshot and the log. Two small files next to the environment distinguish the cases; see `trust`:
-
-- `boot`, written at open: the boot id of the running system. Content written under the current boot
-  id is intact.
-- `clean`, written after a stop that synced everything, deleted before the next first write. While
-  it exists, the content is intact whatever the boot id.
+Commits only reach the page cache, and an operating-system crash may keep any part of them. So a
+start returns to the last checkpoint (`checkpoints`), and the log has the rest. `trust` has the
+rules for a state without one.
 """
 
 from __future__ import annotations
@@ -18,16 +12,20 @@ import logging
 import os
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from threading import Lock
 from typing import TYPE_CHECKING, Any
 
 import lmdb
 
 from cluster.state.errors import CorruptState, StoreFull
 from cluster.state.store import LATER_TABLES, Table
-from cluster.storage.files import DiskFailed, SyncFailed
+from cluster.storage.checkpoint_file import has_checkpoint
+from cluster.storage.checkpoints import LmdbCheckpoints
+from cluster.storage.files import DiskFailed, SyncFailed, sync_path
 from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
-from cluster.storage.trust import LossWatch, Trust
+from cluster.storage.trust import Trust
+from flo._util.system import IS_LINUX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -160,11 +158,12 @@ def _nothing() -> None:
 class LmdbStore:
     """A `cluster.state.store.Store` in a directory of its own.
 
-    `boot_id` is the result of `read_boot_id`; with None, only content from a clean stop is kept.
-    Other content is replaced, with a warning in the log, by what `begin_anew` returns: a file from
-    `copy_to`, or None for an empty store. If it raises, nothing is deleted. `source` is such a file
-    that replaces any content; with `moves_source` it is moved, not copied. Raises OSError, and
-    `CorruptState` when files that should be intact are not.
+    `boot_id` is the result of `read_boot_id`; with None, only content with a checkpoint or from a
+    clean stop is kept. Other content is replaced, with a warning in the log, by what `begin_anew`
+    returns: a file from `copy_to`, or None for an empty store. If it raises, nothing is deleted.
+    `source` is such a file, or that of a closed store, and replaces any content; with
+    `moves_source` it is moved, not copied. Raises OSError, and `CorruptState` when files that
+    should be intact are not.
     """
 
     def __init__(
@@ -179,6 +178,8 @@ class LmdbStore:
     ) -> None:
         self.path = Path(path)
         self._file = self.path / "data.mdb"
+        self._sync_lock = Lock()
+        self._sync_error: Exception | None = None
         self._trust = Trust(self.path, boot_id)
         self._trust.prepare(source, begin_anew, moves_source=moves_source)
         self.lacked_boot_id = self._trust.lacked_boot_id
@@ -197,12 +198,13 @@ class LmdbStore:
             raise CorruptState(f"{path}: {error}; remove this replica's state") from error
         try:
             self._check_length()
+            self._length = self.used_bytes
+            self.checkpoints = LmdbCheckpoints(self._env, self._file, self._sync)
             self._tables = Tables(self._env)
             if any(table not in LATER_TABLES for table in self._tables.lacking()):
                 self._trust.revoke()
                 self._tables.complete()
             self.lengthen()
-            self._watch = LossWatch(self._file)
         except BaseException as failure:
             self._env.close()
             if isinstance(failure, DAMAGE):
@@ -248,39 +250,32 @@ class LmdbStore:
         except lmdb.Error as error:
             code = errno.ENOSPC if means_full(error, self.path) else errno.EIO
             raise OSError(code, f"copying the state: {error}") from error
-        if self._watch.rules_out_loss():
-            return
-        try:
-            self._env.sync(True)
-        except lmdb.Error as error:
-            self._trust.disown()
-            raise SyncFailed(self._file, error) from error
+        self._sync()
 
     def discard(self) -> None:
         """Closes without a sync, since the content is about to be replaced."""
         self.end_write()
-        self._watch.close()
         self._env.close()
 
     def close(self) -> None:
-        """Syncs everything, closes, and then marks the content as clean.
+        """Ends with a checkpoint; a store without any is synced and marked as clean.
 
-        If the sync fails, the content is discarded at the next start.
+        If that fails, the next start finds it as after a power cut.
         """
         self.end_write()
-        self._watch.close()
         try:
-            self._env.sync(True)
-        except lmdb.Error as error:
+            if not has_checkpoint(self.path):
+                self._sync()
+                self._trust.declare_clean()
+            elif not self.checkpoints.is_current and not self._trust.is_disowned:
+                self.checkpoints.begin(0)()
+        except (OSError, SyncFailed) as error:
             _log.error(
                 "%s could not be synced and is rebuilt at the next start: %s. Check the disk",
-                *(self.path, error),
+                *(self.path, error.__cause__ or error),
             )
-            self._trust.disown()
+        finally:
             self._env.close()
-            return
-        self._env.close()
-        self._trust.declare_clean()
 
     def begin_write(self) -> None:
         """Called by a write transaction before it begins."""
@@ -330,9 +325,26 @@ class LmdbStore:
         """Called after a commit. LMDB does not write free pages, also at the end of the file;
         `_check_length` relies on the length."""
         used = self.used_bytes
+        self.checkpoints.committed(used - self._length)
+        self._length = used
         if self._file.stat().st_size < used:
             with suppress(OSError):
                 os.truncate(self._file, used)
+
+    def _sync(self) -> None:
+        """Callable in any thread. Raises SyncFailed, also after an earlier failure: the kernel
+        reports lost writes only once."""
+        with self._sync_lock:
+            if self._sync_error is None:
+                try:
+                    self._env.sync(True)
+                    if not IS_LINUX:  # LMDB's sync may stop at the drive's cache on macOS.
+                        sync_path(self._file)
+                except (lmdb.Error, SyncFailed) as error:
+                    self._sync_error = error
+                    self._trust.disown()
+            if self._sync_error is not None:
+                raise SyncFailed(self._file, self._sync_error) from self._sync_error
 
     def _check_length(self) -> None:
         """Raises `CorruptState` if the file ends before its last page: reading it would be a

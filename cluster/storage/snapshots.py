@@ -5,8 +5,8 @@ A snapshot is one file, an LMDB environment without free pages, with this name:
     <index>-<term>-<digest>.snapshot
 
 It is written under another name, synced, and renamed, and then the directory is synced. So a file
-with such a name is complete. Only the newest one is kept: it allows the log to drop old entries,
-and is sent to replicas that are far behind.
+with such a name is complete. There is at most one. It is sent to backups and to replicas that are
+far behind, and rebuilds a damaged state.
 """
 
 from __future__ import annotations
@@ -102,6 +102,9 @@ class Incoming(Protocol):
 class Snapshots(Protocol):
     """The snapshots of one partition."""
 
+    is_kept: bool
+    """Whether the replica keeps a snapshot, and the log since, to rebuild its state from."""
+
     @property
     def latest(self) -> SnapshotInfo | None:
         """The newest complete snapshot."""
@@ -121,15 +124,19 @@ class Snapshots(Protocol):
 
     @property
     def is_staged(self) -> bool:
-        """Whether a copy of the newest snapshot is ready to become the state."""
+        """Whether the newest snapshot, or a copy if it `is_kept`, is ready to become the state."""
         ...
 
     def stage(self) -> None:
-        """Makes that copy. Blocks. Raises OSError and SnapshotDamaged."""
+        """Makes it ready. Blocks. Raises OSError and SnapshotDamaged."""
         ...
 
     def unstage(self) -> None:
         """Deletes that copy, if there is one."""
+        ...
+
+    def remove(self) -> None:
+        """Deletes the newest snapshot, which open sources can still read. Raises OSError."""
         ...
 
 
@@ -152,7 +159,9 @@ class DiskSnapshots:
     ) -> None:
         self.folder = folder
         self.note_level = note_level
+        self.is_kept = True
         self.is_staged = False
+        self._sources: list[FileSource] = []
         self.staged_path = folder / f"staged{_UNFINISHED}"
         self._copy_state = copy_state
         _create_folder(folder)
@@ -181,7 +190,19 @@ class DiskSnapshots:
 
     def open(self) -> FileSource:
         assert self.latest is not None, "there is no snapshot"
-        return FileSource(self.path_of(self.latest), self.latest)
+        source = FileSource(self.path_of(self.latest), self.latest)
+        self._sources = [*[each for each in self._sources if each.is_open], source]
+        return source
+
+    @property
+    def is_movable(self) -> bool:
+        """Whether the newest snapshot may itself become the state, and so change. Restored
+        directories share theirs by hard links. Raises OSError."""
+        latest = self.latest
+        if self.is_kept or latest is None:
+            return False
+        is_read = any(each.is_open and each.info == latest for each in self._sources)
+        return not is_read and self.path_of(latest).stat().st_nlink == 1
 
     def receive(self, info: SnapshotInfo) -> FileIncoming:
         return FileIncoming(self, self.folder / f"incoming{_UNFINISHED}", info)
@@ -189,7 +210,8 @@ class DiskSnapshots:
     def stage(self) -> None:
         source = self.verified_path()
         try:
-            copyfile(source, self.staged_path)
+            if not self.is_movable:
+                copyfile(source, self.staged_path)
         except OSError as error:
             self.unstage()
             raise _named(error, self.staged_path) from error
@@ -198,6 +220,12 @@ class DiskSnapshots:
     def unstage(self) -> None:
         self.is_staged = False
         delete_file(self.staged_path)
+
+    def remove(self) -> None:
+        self.latest = None
+        self.unstage()
+        for path in self.folder.glob("*.snapshot"):
+            delete_file(path)
 
     def path_of(self, info: SnapshotInfo) -> Path:
         return self.folder / f"{info.last_index}-{info.last_term}-{info.digest.hex()}.snapshot"
@@ -249,6 +277,10 @@ class FileSource:
     def __init__(self, path: Path, info: SnapshotInfo) -> None:
         self.info = info
         self._file = path.open("rb", buffering=0)
+
+    @property
+    def is_open(self) -> bool:
+        return not self._file.closed
 
     def read(self, offset: int, count: int) -> bytes:
         return os.pread(self._file.fileno(), count, offset)

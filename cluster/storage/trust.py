@@ -1,9 +1,12 @@
-"""Decides whether the content of a store that never syncs is intact when it is opened again.
+"""Decides whether the content of a store is intact when it is opened again.
 
-Content written under the current boot id is intact: only an operating-system crash loses unsynced
-data. Content that was synced and closed is intact whatever the boot id. A disk can break both
-rules, for example a thin-provisioned volume without space, where writes fail after the store has
-made them. So the content is not trusted either if
+Content with a checkpoint returns to it, however its process ended. A state has none below level
+17, and for a moment after it was created or copied; snapshot and log can then rebuild it.
+
+Such content is intact if it was written under the current boot id (the file `boot`): only an
+operating-system crash loses unsynced data. Content that was synced and closed (`clean`) is intact
+whatever the boot id. A disk can break these rules, for example a thin-provisioned volume without
+space, where writes fail after the store has made them. So the content is not trusted either if
 
 - a sync reports that writes were lost, or damage was found in it (`distrust`);
 - the process died while it opened the content (`opening`): LMDB reads it through a memory map, and
@@ -13,15 +16,13 @@ made them. So the content is not trusted either if
 from __future__ import annotations
 
 import logging
-import os
-import resource
 from contextlib import contextmanager, suppress
 from shutil import copyfile, move
 from typing import TYPE_CHECKING
 
+from cluster.storage import checkpoint_file
 from cluster.storage.files import SyncFailed, sync_path
 from cluster.storage.freeing import delete_file
-from flo._util.system import IS_LINUX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -30,21 +31,50 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 _BOOT, _CLEAN, _OPENING = "boot", "clean", "opening"
-_UNUSED_AT = 4095
-"""A byte of LMDB's first page, which has only a short header."""
-_FILES_AMPLE = 8192
-"""With a lower limit of open files, a node with many partitions has none to spare."""
+_OPENING_AGAIN, _SUSPECT = "opening-again", "suspect"
+_DATA, _LOCK = "data.mdb", "lock.mdb"
 
 
 def distrust(folder: Path) -> None:
     """Makes the next opening discard the content, under any boot id."""
-    (folder / _CLEAN).unlink(missing_ok=True)
-    (folder / _BOOT).unlink(missing_ok=True)
+    for name in (_CLEAN, _BOOT, checkpoint_file.NAME):
+        (folder / name).unlink(missing_ok=True)
+
+
+def forget_boot(folder: Path) -> None:
+    """After the first checkpoint, from which on the boot id is ignored."""
+    with suppress(OSError):
+        (folder / _BOOT).unlink()
+
+
+def is_suspect(folder: Path) -> bool:
+    """Whether damage or a failure of the disk was seen in content that has a checkpoint."""
+    return (folder / _SUSPECT).exists()
+
+
+def move_in(folder: Path, snapshot: Path) -> None:
+    """Makes a synced file the content, with a checkpoint. A crash leaves the file either here or
+    where it was. Raises OSError and SyncFailed."""
+    record = checkpoint_file.record_of_copy(snapshot)
+    _create(folder)
+    delete_file(folder / _DATA)
+    _remove_content(folder)
+    checkpoint_file.write_record(folder, record, is_first=True)
+    snapshot.rename(folder / _DATA)
+    sync_path(folder)
+    sync_path(snapshot.parent)
 
 
 def killed_by(folder: Path) -> bool:
     """Whether the last process that opened the content died in the block of `opening`."""
     return (folder / _OPENING).exists()
+
+
+def take_second_kill(folder: Path) -> bool:
+    """Whether the process before it did so too; true only once for that."""
+    is_second = (folder / _OPENING_AGAIN).exists()
+    (folder / _OPENING_AGAIN).unlink(missing_ok=True)
+    return is_second
 
 
 @contextmanager
@@ -54,14 +84,15 @@ def opening(folder: Path) -> Generator[None]:
     The mark is not synced: it outlives the process, and a crash of the operating system has its own
     rules.
     """
-    mark = folder / _OPENING
+    mark = folder / (_OPENING_AGAIN if killed_by(folder) else _OPENING)
     with suppress(OSError):  # A new state has no folder yet, and a full disk no room.
         mark.touch()
     try:
         yield
     finally:
-        with suppress(OSError):
-            mark.unlink()
+        for name in (_OPENING, _OPENING_AGAIN):
+            with suppress(OSError):
+                (folder / name).unlink()
 
 
 class Trust:
@@ -72,9 +103,9 @@ class Trust:
         self._boot_id = boot_id
         self._boot = path / _BOOT
         self._clean = path / _CLEAN
-        self._content = (path / "data.mdb", path / "lock.mdb")
+        self._data = path / _DATA
         self._is_clean = False
-        self._is_disowned = False
+        self.is_disowned = False
         self.lacked_boot_id = False
         """Whether content was discarded only because the boot id cannot be read."""
 
@@ -85,18 +116,24 @@ class Trust:
         *,
         moves_source: bool = False,
     ) -> None:
-        """Before LMDB opens: replaces content that may not be intact, and records the boot id.
+        """Before LMDB opens: rolls the content back to its checkpoint. Without one, replaces
+        content that may not be intact, and records the boot id.
 
         `begin_anew` returns what replaces it, None for nothing; if it raises, the content stays. If
         a crash interrupts the replacement by `source`, the content counts as not intact.
         """
-        if not self._path.exists():
-            self._path.mkdir(parents=True)
-            sync_path(self._path.parent)
+        _create(self._path)
+        (self._path / _SUSPECT).unlink(missing_ok=True)
         self._is_clean = self._clean.exists()
+        if source is None and checkpoint_file.has_checkpoint(self._path):
+            if self._data.exists():
+                self._roll_back()
+                return
+            source, self._is_clean = begin_anew(), False
+            _remove_content(self._path)
         boot = self._read_boot()
         same_boot = self._boot_id is not None and boot == self._boot_id
-        if source is None and not self._is_clean and self._content[0].exists():
+        if source is None and not self._is_clean and self._data.exists():
             if same_boot:
                 why = self._lost_writes()
             elif boot is None:
@@ -109,7 +146,7 @@ class Trust:
             if why is not None:
                 source, same_boot = begin_anew(), False
                 _log.warning("%s: %s; emptied, to be rebuilt", self._path, why)
-                self._remove_content()
+                _remove_content(self._path)
         if source is not None:
             self._replace_by(source, moves=moves_source)
         # Only now: if a crash comes earlier, the old content must not seem to be from this boot.
@@ -126,20 +163,31 @@ class Trust:
 
     def declare_clean(self) -> None:
         """Marks the content as clean, after LMDB was synced and closed."""
-        if not self._is_clean and not self._is_disowned:
+        if not self._is_clean and not self.is_disowned:
             _write_synced(self._clean, self._boot_id or "")
 
     def disown(self) -> None:
-        """Makes the next start discard the content: the disk may have lost a part of it."""
-        self._is_disowned = True
+        """The disk may have lost a part of the content, so the next start replaces it. With a
+        checkpoint it may be the only copy, and is replaced only if there is another one."""
+        self.is_disowned = True
         self._is_clean = False
-        distrust(self._path)
+        self._clean.unlink(missing_ok=True)
+        self._boot.unlink(missing_ok=True)
+        if checkpoint_file.has_checkpoint(self._path):
+            with suppress(OSError):
+                (self._path / _SUSPECT).touch()
+
+    def _roll_back(self) -> None:
+        record = checkpoint_file.read_record(self._path)
+        # A killed process may have left it in the page cache alone, and only this one gets a pin.
+        checkpoint_file.write_record(self._path, record, is_first=True)
+        checkpoint_file.roll_back(self._data, record)
 
     def _lost_writes(self) -> str | None:
         """Whether the disk has failed to store what a former process wrote, which only a sync
         tells, and only once."""
         try:
-            sync_path(self._content[0])
+            sync_path(self._data)
         except (OSError, SyncFailed) as error:
             distrust(self._path)
             return f"the disk has lost writes: {error}"
@@ -149,12 +197,14 @@ class Trust:
         self.revoke()
         self._boot.unlink(missing_ok=True)
         if moves:  # Nothing waits for its space.
-            delete_file(self._content[0])
-        self._remove_content()
+            delete_file(self._data)
+        _remove_content(self._path)
         if moves:
-            move(source, self._content[0])
+            move(source, self._data)
         else:
-            copyfile(source, self._content[0])
+            copyfile(source, self._data)
+        if source.name == _DATA and checkpoint_file.has_checkpoint(source.parent):
+            checkpoint_file.roll_back(self._data, checkpoint_file.read_record(source.parent))
 
     def _read_boot(self) -> str | None:
         try:
@@ -162,43 +212,18 @@ class Trust:
         except FileNotFoundError:
             return None
 
-    def _remove_content(self) -> None:
-        for file in self._content:
-            file.unlink(missing_ok=True)
-        sync_path(self._path)
+
+def _create(folder: Path) -> None:
+    if not folder.exists():
+        folder.mkdir(parents=True)
+        sync_path(folder.parent)
 
 
-class LossWatch:
-    """Tells that the disk has lost no writes of a content, without writing those that wait.
-
-    Linux reports a failed write of any part of a file to the next sync of any part, once for each
-    descriptor that was open at that time. So it is enough to sync one byte. Create the watch when
-    the content is opened.
-    """
-
-    def __init__(self, content: Path) -> None:
-        self._descriptor = -1
-        files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        if IS_LINUX and files >= _FILES_AMPLE:
-            self._descriptor = os.open(content, os.O_RDWR | os.O_DSYNC)
-
-    def rules_out_loss(self) -> bool:
-        """If false, only a sync of the whole file, by another descriptor, can tell. Blocks."""
-        if self._descriptor < 0:
-            return False
-        try:
-            byte = os.pread(self._descriptor, 1, _UNUSED_AT)
-            return os.pwrite(self._descriptor, byte, _UNUSED_AT) == 1
-        except OSError:
-            # The kernel reports it only once, so a later success would prove nothing.
-            self.close()
-            return False
-
-    def close(self) -> None:
-        descriptor, self._descriptor = self._descriptor, -1
-        if descriptor >= 0:
-            with suppress(OSError):
-                os.close(descriptor)
+def _remove_content(folder: Path) -> None:
+    distrust(folder)
+    for name in (_DATA, _LOCK):
+        (folder / name).unlink(missing_ok=True)
+    sync_path(folder)
 
 
 def _write_synced(path: Path, text: str) -> None:

@@ -1,10 +1,10 @@
 """Limits the size of a node's log, installs received snapshots, and rebuilds damaged states.
 
-The log can drop entries that a durable snapshot covers. When it exceeds its limit (`log_bound`),
-the partitions that need its oldest segments are compacted, after a new snapshot if the last one is
-too old; then these segments are released. The log stays just below its limit: so the few released
-segments are reused, one snapshot serves several rounds, and a replica that was away for a short
-time can catch up from the log.
+The log can drop entries that a state's checkpoint covers, and its snapshot if it keeps one. When
+the log exceeds its limit (`log_bound`, `retention`), the partitions that need its oldest segments
+are compacted, after a new checkpoint or snapshot if the last one is too old; then these segments
+are released. The log stays just below its limit: so the few released segments are reused, and one
+snapshot serves several rounds.
 
 All decisions are made on the event loop, between turns. Blocking jobs run in one thread, one at a
 time.
@@ -15,13 +15,17 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, TypeVar
 
+from cluster.findings.partitions import AWAITS_COPY
 from cluster.state.errors import CorruptState
+from cluster.storage.records import HardState
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import SnapshotDamaged
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.log_bound import LogBound
 from cluster.upkeep.log_guard import LogGuard
 from cluster.upkeep.replica_host import ReplicaHost as ReplicaHost  # noqa: TC001
+from cluster.upkeep.retention import Retention
+from cluster.upkeep.space import space_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -31,6 +35,7 @@ if TYPE_CHECKING:
     from cluster.storage.group_log import GroupLog
     from cluster.storage.snapshots import Copy, Incoming, SnapshotInfo
     from cluster.storage.wal import Wal
+    from cluster.upkeep.checkpointing import Checkpointing
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.snapshot")
@@ -40,7 +45,7 @@ _T = TypeVar("_T")
 INSTALLING = "a snapshot is being installed"
 """Reason for retiring a partition while its snapshot is installed."""
 REBUILDING = "its state was damaged and is being rebuilt"
-_DAMAGED = f"{CorruptState.__name__}:"
+DAMAGED = f"{CorruptState.__name__}:"
 
 _RETRY_S = 5.0
 """Delay after a failed job, for example for lack of space."""
@@ -70,6 +75,8 @@ def restore_point(wal: Wal, number: int, latest: SnapshotInfo | None, applied_in
 
 def _set_log_to(log: GroupLog, info: SnapshotInfo) -> None:
     """Makes the log continue after a snapshot that is on disk."""
+    if info.last_term > log.hard_state.term:  # A stopped replica has not heard of later terms.
+        log.set_hard_state(HardState(info.last_term, 0, log.hard_state.commit))
     if log.term_at(info.last_index) == info.last_term and info.last_index <= log.durable_index:
         log.compact(info.last_index)
     else:
@@ -86,6 +93,7 @@ class Compaction:
         wal: Wal,
         partitions: dict[int, Partition],
         host: ReplicaHost,
+        checkpointing: Checkpointing,
         clock: Clock,
         executor: Executor,
         call_soon_threadsafe: Callable[[Callable[[], None]], object],
@@ -97,6 +105,8 @@ class Compaction:
         self._wal = wal
         self._partitions = partitions
         self._host = host
+        self._checkpointing = checkpointing
+        self.retention = Retention(wal, partitions, clock)
         self._clock = clock
         self._executor = executor
         self._call_soon_threadsafe = call_soon_threadsafe
@@ -136,9 +146,8 @@ class Compaction:
             self._notice_damage()
         try:
             if not self._busy and self._clock.monotonic() >= self._next_look:
-                self._bound = self._log_bound.look(self._host.state_bytes())
-                self._guard.follow(self._bound)
-            self._guard.look(busy=self._busy)
+                self._look()
+            self._guard.look(busy=self._busy or self._checkpointing.is_awaited)
             if not self._busy:
                 self._go_on()
         except WalFailed:
@@ -151,7 +160,7 @@ class Compaction:
             incoming.discard()
 
     def snapshot_received(self, partition: int, incoming: Incoming) -> None:
-        """Queues a snapshot that was received completely from the leader of a partition."""
+        """Queues a snapshot that was received completely, from the leader or for a repair."""
         self._received.append((partition, incoming))
 
     def want_snapshot(self, partition: int, index: int) -> bool:
@@ -183,8 +192,12 @@ class Compaction:
         return partition in self._installing
 
     def uses(self, partition: int) -> bool:
-        """Whether a job of the other thread works on a replica."""
-        return self._busy and self._busy_with == partition
+        """Whether a job of another thread works on a replica."""
+        return (self._busy and self._busy_with == partition) or self._checkpointing.uses(partition)
+
+    def receives(self, partition: int) -> bool:
+        """Whether a received snapshot may still wait to be published."""
+        return self.uses(partition) or any(number == partition for number, _ in self._received)
 
     def forget(self, partition: int) -> None:
         """Drops the work that waits for a deleted replica."""
@@ -212,13 +225,46 @@ class Compaction:
 
     # --- the log ---
 
+    def _look(self) -> None:
+        """Decides which snapshots stay, and sets the log's limit."""
+        kept: list[Partition] = []
+        for number, partition in self._partitions.items():
+            partition.snapshots.is_kept = not self._host.is_replaceable(number)
+            if partition.snapshots.is_kept:
+                kept.append(partition)
+            else:
+                self._drop_snapshot(number, partition)
+        state_bytes = kept_bytes = self._host.state_bytes()
+        if len(kept) < len(self._partitions):
+            kept_bytes = sum([space_of(each).live_bytes for each in kept])
+        short = self._log_bound.look(kept_bytes)
+        long = self._log_bound.longer(short, state_bytes // 2)
+        self._bound = long if self.retention.wants_long_log(short, long) else short
+        self._guard.follow(long)
+
+    def _drop_snapshot(self, number: int, partition: Partition) -> None:
+        """Deletes one that is not kept, if nobody uses it or the log does not continue it."""
+        snapshots = partition.snapshots
+        latest = snapshots.latest
+        if latest is None or snapshots.is_kept or partition.broken:
+            return
+        base_index = self._wal.group(number).base_index
+        if (self._checkpointing.index_of(number) or 0) < base_index:
+            return  # A start would still need it.
+        if latest.last_index < base_index or self.retention.is_snapshot_unused(partition):
+            try:
+                snapshots.remove()
+            except OSError as error:
+                logger.error("partition %d: cannot delete its snapshot: %s", number, error)
+
     def _take_missing(self) -> bool:
-        """Takes a snapshot if the newest one is lost, damaged, or older than the start of the
-        log."""
+        """Takes a snapshot that is kept or that a follower needs, if the newest one is lost,
+        damaged, or older than the start of the log."""
         for number, partition in self._partitions.items():
             latest = partition.snapshots.latest
             held = latest.last_index if latest is not None else 0
-            missing = held < self._wal.group(number).base_index
+            is_needed = partition.snapshots.is_kept or bool(partition.group.needing_snapshot)
+            missing = is_needed and held < self._wal.group(number).base_index
             if (missing or partition.transfer.wants_snapshot) and self._may_work_on(number):
                 self._take(number, partition)
                 return True
@@ -268,21 +314,26 @@ class Compaction:
             partition.snapshots.latest,
         )
         held = 0 if latest is None else latest.last_index
+        checkpoint, is_kept = self._checkpointing.index_of(number), partition.snapshots.is_kept
         # As far as it goes: under fast writes, `index` could stay ahead of every snapshot.
-        covered = min(index, held, replica.stored_index)
+        covered = min(index, replica.stored_index, checkpoint or held, held if is_kept else index)
         if covered > log.base_index:
             log.compact(covered)
+            self._drop_snapshot(number, partition)
             self._next_look = 0.0
             self._request_turn(number)
             return False
-        if index > replica.stored_index:
+        stores = index > replica.stored_index
+        if stores:
             partition.store()
             if index > replica.stored_index:
                 return False
             self._next_look = 0.0
-        if index > held:
+        if checkpoint is not None and index > checkpoint:
+            self._checkpointing.want(number)
+        if is_kept and index > held:
             self._take(number, partition)
-        return True
+        return stores or self._busy
 
     def _take(self, number: int, partition: Partition) -> None:
         def copied(copy: Copy) -> None:
@@ -295,6 +346,7 @@ class Compaction:
 
         def published(info: SnapshotInfo) -> None:
             partition.transfer.snapshot_taken()
+            self.retention.note_snapshot_use(number)
             logger.info("partition %d: snapshot of entry %d", number, info.last_index)
 
         # A copy only has what is stored, not the changes in memory.
@@ -311,6 +363,9 @@ class Compaction:
 
     def _publish_received(self, number: int, incoming: Incoming) -> None:
         partition = self._partitions[number]
+        if partition.broken == AWAITS_COPY:
+            self._publish_repair(number, incoming)
+            return
         if incoming.info.last_index <= partition.group.commit_index:
             # The log has advanced meanwhile, and this node's own snapshot may be newer.
             partition.transfer.received_in_vain()
@@ -320,6 +375,20 @@ class Compaction:
             self._begin_install(number, incoming.info)
 
         self._run(incoming.publish, published, number, partition.transfer.failed)
+
+    def _publish_repair(self, number: int, incoming: Incoming) -> None:
+        info, log = incoming.info, self._wal.group(number)
+
+        def published(_: None) -> None:
+            if info.last_index > log.base_index:
+                _set_log_to(log, info)
+            logger.info("partition %d: installing the copy of entry %d", number, info.last_index)
+            self._rebuild(number, AWAITS_COPY)
+
+        if info.last_index < log.base_index:  # A leader sent it before the damage.
+            incoming.discard()
+        else:
+            self._run(incoming.publish, published, number, lambda _: incoming.discard())
 
     def _begin_install(self, number: int, info: SnapshotInfo) -> None:
         """Resets the log to the snapshot; the state is replaced once that is durable.
@@ -344,7 +413,8 @@ class Compaction:
     def _installable(self) -> int | None:
         durable, now = self._wal.durable_lsn, self._clock.monotonic()
         for number, lsn in self._installing.items():
-            if lsn <= durable and now >= self._not_before.get(number, 0.0):
+            is_due = lsn <= durable and now >= self._not_before.get(number, 0.0)
+            if is_due and not self._checkpointing.uses(number):
                 return number
         return None
 
@@ -362,16 +432,21 @@ class Compaction:
 
     def _notice_damage(self) -> None:
         """Rebuilds a state in which damage was found, once: what is damaged again, or neither in
-        snapshot nor log, is left to the operator."""
+        snapshot nor log, is left to a peer's copy or to the operator."""
         for number, partition in self._partitions.items():
             why = partition.broken
-            if why is None or number in self._damaged or not why.startswith(_DAMAGED):
+            if why is None or number in self._damaged or not why.startswith(DAMAGED):
                 continue
-            logger.warning("partition %d: rebuilding its state from snapshot and log", number)
-            self._damaged[number] = why
-            partition.broken = REBUILDING
-            self._installing[number] = self._wal.lsn
-            self._request_turn(number)
+            if partition.snapshots.latest is not None or not self._wal.group(number).base_index:
+                logger.warning("partition %d: rebuilding its state from snapshot and log", number)
+                self._rebuild(number, why)
+
+    def _rebuild(self, number: int, why: str) -> None:
+        """`why` is the replica's reason to stay stopped if this fails."""
+        self._damaged[number] = why
+        self._partitions[number].broken = REBUILDING
+        self._installing[number] = self._wal.lsn
+        self._request_turn(number)
 
     # --- jobs ---
 

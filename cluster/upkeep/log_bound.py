@@ -1,6 +1,6 @@
 """Decides how large a node's log may be before it is compacted.
 
-Each time the log has been written over once, all states that changed are copied to snapshots. So a
+Each time the log has been written over once, the states that keep a snapshot are copied. So a
 longer log means fewer copies, but it takes space, and more time at a start. It is therefore long
 only while it is written quickly: then the copies would compete with it for the disk.
 """
@@ -57,10 +57,14 @@ class LogBound:
         self._sequence = wal.last_sequence_before(keep_bytes=0)
 
     def look(self, state_bytes: int) -> int:
-        """The limit in bytes, for states of this size."""
+        """The limit in bytes, if states of this size keep a snapshot."""
         self._measure()
         usual = max(self._least, state_bytes // 2)
         wanted = int(state_bytes * min(self._bytes_per_s / SNAPSHOT_BYTES_PER_S, float(STATES_MAX)))
+        return self.longer(usual, wanted)
+
+    def longer(self, usual: int, wanted: int) -> int:
+        """A limit between these two, as far as the disk has room."""
         if wanted <= usual:
             return usual
         room = (self._free_bytes() or 0) + self._wal.bytes_in_use

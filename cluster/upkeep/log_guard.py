@@ -6,8 +6,8 @@ three times the limit, this node refuses writes to partitions that it leads. Raf
 those of other leaders, are still accepted, so that accepted writes are committed and applied, and a
 snapshot can follow.
 
-Above four times the limit, entries of other leaders are refused too, but only while a snapshot is
-being taken or installed. This ends without help from other nodes; any other work might need the
+Above four times the limit, entries of other leaders are refused too, but only while a snapshot or a
+checkpoint is being written. This ends without help from other nodes; any other work might need the
 very entries that are refused.
 """
 
@@ -43,7 +43,7 @@ class LogGuard:
         self.bound = max(bound, min(self.bound, self._wal.bytes_in_use))
 
     def look(self, *, busy: bool) -> None:
-        """`busy`: a snapshot is being taken or installed, or segments are being deleted.
+        """`busy`: a snapshot or a checkpoint is being written, or segments are being deleted.
 
         Raises WalFailed.
         """

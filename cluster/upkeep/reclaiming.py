@@ -2,8 +2,8 @@
 
 LMDB reuses free pages, but never shortens its file. So a state that has shrunk is replaced by a new
 snapshot, which has no free pages, and the log's later entries are applied again. The replica serves
-while the snapshot and its copy are written. It stops only for a rename, after it has handed its
-leadership over. A crash at any step leaves the old state, or the snapshot and the log.
+while the snapshot is written, and copied if it is kept. It stops only for a rename, after it has
+handed its leadership over. A crash at any step leaves the log, and the old state or the snapshot.
 """
 
 import logging
@@ -28,7 +28,7 @@ STATE_BYTES_MIN: Final = 1 << 20
 _ASKED_SHARE: Final = 20
 """On request, one of so many bytes of a state must be free."""
 _SPARE_BYTES: Final = 64 << 20
-"""Left to the log, beside the two copies."""
+"""Left to the log, beside the copies."""
 _LOOK_EVERY_S: Final = 1.0
 _RETRY_S: Final = 60.0
 _DRAIN_S: Final = 1.0
@@ -141,7 +141,7 @@ class Reclaiming:
             self._skip(partition, "its replica has stopped or does not take part yet")
             return
         space, free = self.space_of(partition), self.free_bytes()
-        needed = 2 * space.live_bytes + _SPARE_BYTES
+        needed = (2 if partition.snapshots.is_kept else 1) * space.live_bytes + _SPARE_BYTES
         if free is not None and free < needed:
             self.lacking_bytes = max(self.lacking_bytes, needed - free)
             self._skip(partition, f"it needs {size(needed)} of free space, and has {size(free)}")
@@ -159,7 +159,7 @@ class Reclaiming:
         elif snapshots.latest is None or snapshots.latest.last_index < work.index:
             if partition.disk_full or not self._compaction.want_snapshot(number, work.index):
                 self._skip(partition, "its snapshot cannot be written; the node's log tells why")
-        elif self._compaction.is_busy:
+        elif self._compaction.is_busy or self._compaction.uses(number):
             return
         elif not snapshots.is_staged:
             work.staged_at, work.handed_over_term = None, 0

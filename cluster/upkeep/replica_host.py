@@ -11,6 +11,11 @@ class ReplicaHost(Protocol):
         """Whether `reopen_from_snapshot` also replaces a damaged state that has no snapshot."""
         ...
 
+    def is_replaceable(self, partition: int) -> bool:
+        """Whether a state has checkpoints, and a peer's copy can replace it after damage. Others
+        keep a snapshot."""
+        ...
+
     def state_bytes(self) -> int:
         """Size of the live data of all partitions."""
         ...

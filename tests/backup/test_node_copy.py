@@ -11,6 +11,8 @@ from cluster.control.data_directory import read_founding
 from cluster.control.topology import CONTROL
 from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.runs.posts import read_batch, read_count
+from cluster.state.store import Table
+from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.sealed_files import LEVEL_FORMAT, read_sealed, write_sealed
 from flo.functions._store import secrets as _secrets
 from flo.wire.messages.core import KvIncr
@@ -236,10 +238,11 @@ async def test_snapshot_and_state_stand_in_for_each_other(tmp_path):
         await write(nodes, 900)
         await all_level(nodes)
         await until(lambda: all(nodes.running[1]._data.wal.group(n).base_index for n in (0, 1)))
+        for number, partition in nodes.running[1].partitions.items():
+            nodes.running[1]._parts.compaction.want_snapshot(number, partition.group.applied_index)
+        await until(lambda: not nodes.running[1]._parts.compaction.has_work)
     source = tmp_path / "old" / "node-1"
-    # A snapshot of a volume has the present boot id, and may have any part of a state.
     torn = source / "state" / "0000"
-    (torn / "clean").unlink()
     (torn / "data.mdb").write_bytes((torn / "data.mdb").read_bytes()[:8192].ljust(1 << 20, b"\0"))
     (snapshot,) = (source / "snapshots" / "0001").glob("*.snapshot")
     flip(snapshot, 9000)
@@ -248,9 +251,24 @@ async def test_snapshot_and_state_stand_in_for_each_other(tmp_path):
         await check_written(SimpleNamespace(endpoints=nodes.endpoint()), 900)
     assert files_of(source) == before
 
-    (source / "state" / "0001" / "clean").unlink()
-    (source / "state" / "0001" / "boot").write_text("another")
+    (source / "state" / "0001" / "checkpoint").unlink()
     assert f"partition 1 ({snapshot} is damaged" in refusal(source, "--data-dir", tmp_path / "no")
     assert not (tmp_path / "no").exists()
+    report = flo_json("restore", source, source.with_name("node-2"), "--data-dir", tmp_path / "two")
+    assert sources_in(report)[1] == 2
+
+
+async def test_a_state_with_a_damaged_row_is_passed_over(tmp_path):
+    async with nodes_here(tmp_path / "old") as nodes:
+        await write(nodes, 900)
+        await all_level(nodes)
+        await until(lambda: nodes.running[1]._data.wal.group(1).base_index)
+    source = tmp_path / "old" / "node-1"
+    shutil.rmtree(source / "snapshots" / "0001")
+    store = LmdbStore(source / "state" / "0001", boot_id=None)
+    with store.write() as txn:
+        txn.put(Table.HISTORY, b"cold", b"no checksum")
+    store.close()
+    assert "data.mdb is damaged: table HISTORY" in refusal(source, "--data-dir", tmp_path / "no")
     report = flo_json("restore", source, source.with_name("node-2"), "--data-dir", tmp_path / "two")
     assert sources_in(report)[1] == 2

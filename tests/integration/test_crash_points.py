@@ -1,5 +1,5 @@
-"""A crash after every single operation on the disk: of a snapshot, of letting go of the log and of
-switching segments, of an install, and of the start that finds what such a crash has left.
+"""A crash after every single operation on the disk: of a snapshot, a checkpoint, a compaction and
+an install, of letting go of the log, and of the start that finds what such a crash has left.
 
 A program does each of these once under the library of `bench/chaos/power_shim.c`, which keeps what
 every operation has changed. So the directory can be built as it was before any of them: with all
@@ -13,6 +13,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -20,6 +21,7 @@ from typing import NamedTuple
 import pytest
 
 from bench.chaos.power import PowerDisk, Record, build_shim, find_compiler, read_journal
+from cluster.levels import CHECKPOINTS
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.snapshots import SnapshotInfo
 from tests.support.prerequisites import require
@@ -75,10 +77,85 @@ def snapshots_and_compaction(path: Path) -> None:
     disk.close()
 
 
-def install(path: Path) -> None:
+def upgrade_and_checkpoints(path: Path) -> None:
+    """The first checkpoint replaces the snapshot, and the log is compacted by the next one."""
+    disk = Disk(path)
+    write(disk, STEP)
+    disk.log.compact(disk.snapshot().last_index)
+    for index in (2 * STEP, 4 * STEP):
+        write(disk, index)
+        disk.checkpoint(partial(write, disk, index + STEP))
+        disk.data.snapshots[0].remove()
+        disk.log.compact(index)
+    write(disk, 6 * STEP)
+    disk.store()
+    disk.data.replicas[0].abandon()
+    disk.data._stores.pop(0).discard()  # As a kill does: the next start rolls back.
+    disk.close()
+    disk = Disk(path)
+    write(disk, 7 * STEP)
+    disk.close()
+
+
+def compaction_of_a_state(path: Path) -> None:
+    """Its snapshot is moved in the first time, and kept the second time."""
+    disk = Disk(path)
+    snapshots = disk.data.snapshots[0]
+    for index, is_kept in ((STEP, False), (3 * STEP, True)):
+        write(disk, index)
+        disk.checkpoint()
+        disk.log.compact(index)
+        disk.snapshot()
+        write(disk, index + STEP)
+        disk.checkpoint()
+        snapshots.is_kept = is_kept
+        snapshots.stage()
+        disk.data.reopen_from_snapshot(0)
+        assert (snapshots.latest is not None) == is_kept
+    write(disk, 5 * STEP)
+    disk.checkpoint()
+    os._exit(0)
+
+
+def on_a_full_disk(path: Path) -> None:
+    """The first checkpoint and a compaction are repeated; later checkpoints need no space."""
+    disk, full = Disk(path), Path(os.environ["POWER_FULL"])
+    disk.data.note_level(CHECKPOINTS)
+    write(disk, STEP)
+    disk.store()
+    full.touch()
+    with pytest.raises(OSError, match="No space"):
+        disk.checkpoint()
+    disk.data.checkpoints_of(0).end(is_durable=False)
+    full.unlink()
+    disk.checkpoint()
+    write(disk, 2 * STEP)
+    disk.snapshot()
+    full.touch()
+    disk.checkpoint()
+    disk.log.compact(2 * STEP)
+    disk.sync()
+    disk.data.snapshots[0].is_kept = False
+    with pytest.raises(OSError, match="No space"):
+        disk.data.reopen_from_snapshot(0)
+    full.unlink()
+    disk.data.reopen_from_snapshot(0)
+    write(disk, 3 * STEP)
+    disk.close()
+
+
+def install_by_rename(path: Path) -> None:
+    install(path, has_checkpoints=True)
+
+
+def install(path: Path, *, has_checkpoints: bool = False) -> None:
     """A node that is far behind receives a snapshot and puts it in place."""
     disk = Disk(path)
     write(disk, OLD)
+    if has_checkpoints:
+        disk.checkpoint()
+        disk.log.compact(OLD)
+        disk.data.snapshots[0].is_kept = False
     info, content = sent(path.with_name("sender"))
     incoming = disk.data.snapshots[0].receive(info)
     for start in range(0, len(content), 30_000):
@@ -274,6 +351,10 @@ class Recording:
 PROGRAMS = {
     "snapshots_and_compaction": (BOOT, range(0, THIRD + 1, STEP)),
     "install": (BOOT, (0, STEP, OLD, NEW, NEW + STEP)),
+    "install_by_rename": (BOOT, (0, STEP, OLD, NEW, NEW + STEP)),
+    "upgrade_and_checkpoints": (BOOT, range(0, 8 * STEP, STEP)),
+    "compaction_of_a_state": (BOOT, range(0, 6 * STEP, STEP)),
+    "on_a_full_disk": (BOOT, range(0, 4 * STEP, STEP)),
     "start_after_a_crash": (NEXT_BOOT, (NEW, NEW + STEP)),
 }
 """The boot in which each runs, and every entry with which the log may end."""

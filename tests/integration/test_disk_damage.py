@@ -118,7 +118,7 @@ async def test_damaged_value_is_never_served_and_its_state_is_rebuilt(
         await ledger.check()
 
 
-async def test_damaged_snapshot_stops_the_start_and_is_repaired_as_printed(
+async def test_damaged_snapshot_of_the_control_partition_is_repaired_as_printed(
     cluster: TypedCluster,
 ) -> None:
     async with FloClient(cluster.endpoints) as client:
@@ -133,10 +133,10 @@ async def test_damaged_snapshot_stops_the_start_and_is_repaired_as_printed(
         await eventually("the beginning of the log is gone", let_go)
         await cluster.level()
         cluster.stop(3)
-        (snapshot,) = (folder / "snapshots" / "0000").glob("*.snapshot")
+        (snapshot,) = (folder / "snapshots" / "65535").glob("*.snapshot")
         _flip(snapshot, snapshot.stat().st_size // 2)
-        # Only a state that is lost, or not believed after a power cut, begins with its snapshot.
-        shutil.rmtree(folder / "state" / "0000")
+        # Only a state that is lost begins with its snapshot.
+        shutil.rmtree(folder / "state" / "65535")
         said = cluster.refuses_to_start(3)
         assert f"{snapshot} does not match the digest in its name" in said
         assert await ledger.write(keys=3) is None, "the others go on"

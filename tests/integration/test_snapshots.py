@@ -55,12 +55,8 @@ async def test_endless_writes_keep_log_and_disk_bounded_and_a_start_short(tmp_pa
 
         await eventually("the log is bounded", nodes.log_is_bounded)
 
-        async def one_for_each_partition() -> bool:
-            folders = [nodes.data_dir(node) / "snapshots" for node in nodes.running]
-            kept = [sorted(each.parent.name for each in at.rglob("*.snapshot")) for at in folders]
-            return kept == [["0000", "0001", "65535"]] * len(folders)
-
-        await eventually("old snapshots are removed", one_for_each_partition)
+        for node in nodes.running:
+            assert len(list(nodes.data_dir(node).glob("state/*/checkpoint"))) == 3
         await all_level(nodes)
         reached = {at: each.group.applied_index for at, each in nodes.running[1].partitions.items()}
         await nodes.stop(1, 2, 3)

@@ -1,8 +1,10 @@
 """All faults with their frequency, one row each."""
 
+import errno
 from collections.abc import Callable
 from typing import NamedTuple
 
+from cluster.findings.partitions import AWAITS_COPY
 from cluster.raft.types import NodeId
 from cluster.upkeep.space import Space
 from tests.simulation.devices import RIGHT_OFFSET_MS, flip_bit
@@ -274,6 +276,20 @@ def _snapshot_is_damaged(world: World) -> None:
         world.faults[_DAMAGED] += 1
 
 
+def _checkpoint_finds_no_space(world: World) -> None:
+    for store in victim(world).stores.values():
+        store.checkpoints.errors = [OSError(errno.ENOSPC, "No space left on device")]
+
+
+def _state_is_damaged(world: World) -> None:
+    """Only where the other replicas can have a majority."""
+    node = victim(world)
+    for number, partition in node.partitions.items() if node.runs else ():
+        replicas = [each.partitions.get(number) for each in world.nodes.values() if each.alive]
+        if node.parts.is_replaceable(number) and all(each.serves for each in replicas if each):
+            partition.retire(AWAITS_COPY)
+
+
 # --- the operator ---
 
 
@@ -353,6 +369,10 @@ FAULTS_OF_EVENTS = [
     Fault("clocks set right", 3, set_clocks_right, is_mild=True),
 ]
 assert sum(fault.weight for fault in FAULTS_OF_EVENTS) < 1000
-COMPACTION = Fault("compaction", 0, _compact)
-"""In no plan by chance: `test_compactions.py` adds it."""
-BY_NAME = {fault.name: fault for fault in (*FAULTS_OF_EVENTS, COMPACTION)}
+UPKEEP = [
+    Fault("compaction", 0, _compact),
+    Fault("checkpoint without space", 0, _checkpoint_finds_no_space),
+    Fault("state damaged", 0, _state_is_damaged),
+]
+"""In no plan by chance: `test_compactions.py` adds them."""
+BY_NAME = {fault.name: fault for fault in (*FAULTS_OF_EVENTS, *UPKEEP)}

@@ -114,7 +114,10 @@ class Lasting:
     def work(self, node):
         """Runs a node until it waits, and schedules what it has sent and begun to sync."""
         node.run_callbacks()
-        while node.callbacks or node.snapshot_executor.has_jobs:
+        while (
+            node.callbacks or node.snapshot_executor.has_jobs or node.checkpoint_executor.has_jobs
+        ):
+            node.checkpoint_executor.run_next()
             node.snapshot_executor.run_next()
             node.run_callbacks()
         if node.executor.has_jobs and node not in self._syncing:

@@ -7,7 +7,7 @@ from random import Random
 
 from cluster.control.document import ACTIVE, CONTROL, LEAVING
 from cluster.raft.types import NodeId
-from tests.simulation.faults import COMPACTION, NETWORK_FAULTS, finish_upgrade, heal
+from tests.simulation.faults import NETWORK_FAULTS, UPKEEP, finish_upgrade, heal
 from tests.simulation.key_run import drop_late_news_of_keys
 from tests.simulation.member_aims import AIMS, Move, reunite
 from tests.simulation.member_faults import FAULTS_OF_MEMBERS, hold_level, set_replication
@@ -19,7 +19,7 @@ from tests.simulation.run import Run
 
 Aim = Callable[[MemberWorld, Move, Random], Iterator[None]]
 
-_BY_NAME = {each.name: each for each in (*FAULTS_OF_MEMBERS, COMPACTION)}
+_BY_NAME = {each.name: each for each in (*FAULTS_OF_MEMBERS, *UPKEEP)}
 _AIMED = 0.12
 """The share of changes of voters that a fault is aimed at."""
 _START = 0.05

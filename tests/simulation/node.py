@@ -10,8 +10,9 @@ from cluster.assembly.core import Assembly
 from cluster.config.node import Limits, NodeConfig
 from cluster.control.devices import Devices
 from cluster.control.topology import CONTROL, Topology
+from cluster.findings.partitions import AWAITS_COPY
 from cluster.gate.grants import KeyTable
-from cluster.levels import ACCESS, MEMBERS
+from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.partition.partition import Partition
 from cluster.partition.replica import Replica
@@ -24,13 +25,13 @@ from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_errors import WalFailed
-from cluster.upkeep.compaction import INSTALLING, restore_point
+from cluster.upkeep.compaction import INSTALLING, REBUILDING, restore_point
 from cluster.util.addresses import Address, Member
 from tests.simulation.devices import Disk, NodeClock, SimDirectory, SimStorage, StepExecutor
 from tests.simulation.network import NodeNetwork, unpacked_all
 from tests.simulation.releases import PRESENT, Release
 from tests.support.memory_snapshots import MemorySnapshots
-from tests.support.memory_store import MemoryStore
+from tests.support.memory_store import MemoryCheckpoints, MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -133,6 +134,11 @@ class SimData:
 
     def state_bytes(self) -> int:
         return 0
+
+    def checkpoints_of(self, number: int) -> MemoryCheckpoints | None:
+        return (
+            self._node.stores[number].checkpoints if self.directory.level >= CHECKPOINTS else None
+        )
 
     def reopen_from_snapshot(self, number: int) -> None:
         self._node.world.faults["snapshot installed"] += 1
@@ -262,8 +268,8 @@ class SimNode:
         return self.stores[number]
 
     def lose_state(self) -> None:
-        """Empties the stores, which are then rebuilt from snapshot and log."""
-        self.stores = {number: MemoryStore() for number in self.all_snapshots}
+        """Returns the stores to their checkpoints. Others are rebuilt from snapshot and log."""
+        self.stores = {number: self.stores[number].rolled_back() for number in self.all_snapshots}
 
     # --- a process ---
 
@@ -275,13 +281,19 @@ class SimNode:
         self.failure = None
         self.executor = StepExecutor()
         self.snapshot_executor = StepExecutor()
+        self.checkpoint_executor = StepExecutor()
         self.wal = Wal.open(self.setup.files(self.storage), self.setup.wal)
         self._remove_leftovers()
         self.last_numbers = dict(self.directory.replica_numbers)
         """Of its replicas, and of those that this process has deleted."""
         self.replicas = {}
+        for number, store in self.stores.items():
+            if store.checkpoints.durable is not None:
+                self.world.faults["start from a checkpoint"] += 1
+                self.stores[number] = store.rolled_back()
         for number in self.numbers:
             self.open_replica(number)
+            self.all_snapshots[number].is_kept = True
             latest = self.all_snapshots[number].latest
             if restore_point(self.wal, number, latest, self.replicas[number].applied_index):
                 self.reopen_from_snapshot(number)
@@ -321,6 +333,7 @@ class SimNode:
             self.callbacks.append,
             self.callbacks.append,
             self._call_later if setup.has_timers else None,
+            self.checkpoint_executor,
         )
         topology = Topology(config, self.world.founding, self.directory.document)
         self.topology = topology
@@ -375,7 +388,12 @@ class SimNode:
     def reopen_from_snapshot(self, partition: int) -> None:
         """Replaces the state by the snapshot."""
         self.replicas[partition].abandon()
-        self.stores[partition] = self.all_snapshots[partition].restored()
+        snapshots = self.all_snapshots[partition]
+        store = self.stores[partition] = snapshots.restored()
+        if snapshots.latest is not None and not snapshots.is_kept:
+            store.checkpoints.begin(snapshots.latest.last_index)()
+            store.checkpoints.end(is_durable=True)
+            snapshots.remove()
         self.replicas[partition] = self._replica(partition)
 
     # --- the only partition of a small world ---
@@ -420,7 +438,10 @@ class SimNode:
 
     @property
     def is_installing(self) -> bool:
-        return any(each.broken == INSTALLING for each in self.partitions.values())
+        return any(
+            each.broken in (INSTALLING, AWAITS_COPY, REBUILDING)
+            for each in self.partitions.values()
+        )
 
     def run_callbacks(self) -> None:
         """Runs pending callbacks. With a slow disk, their syncs do not return."""
@@ -431,7 +452,7 @@ class SimNode:
         if not self.callbacks:
             return
         self.executor.slow = self.slow_disk
-        self.snapshot_executor.slow = self.slow_disk
+        self.snapshot_executor.slow = self.checkpoint_executor.slow = self.slow_disk
         for _ in range(len(self.callbacks)):
             # Set this every time: the policy measures syncs, and simulated ones take no time.
             self.turns.policy.in_thread = self.slow_disk

@@ -145,6 +145,8 @@ class Run:
                 node.executor.run_next()
             elif disk < 0.2:
                 node.snapshot_executor.run_next()
+            elif disk < 0.3:
+                node.checkpoint_executor.run_next()
         for (a, b), link in world.links.items():
             draw = random()
             if draw < (0.05 if link.slow else 0.6):
@@ -189,6 +191,7 @@ class Run:
                 node.run_callbacks()
                 node.executor.run_next()
                 node.snapshot_executor.run_next()
+                node.checkpoint_executor.run_next()
         for pair in world.pairs:
             world.connect(*pair)  # A new disk is refused at first.
         for a, b in world.links:

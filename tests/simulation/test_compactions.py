@@ -1,4 +1,4 @@
-"""Nodes compact their states all the time, beside the usual faults."""
+"""Nodes compact and repair their states all the time, beside the usual faults."""
 
 import logging
 from dataclasses import replace
@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from tests.simulation.faults import UPKEEP
 from tests.simulation.plan import SIZES, Event, plan_of
 from tests.simulation.shrink import run_of
 
@@ -18,6 +19,28 @@ def compacted(caplog, plan):
     with caplog.at_level(logging.INFO, "flo.snapshot"):
         run_of(replace(plan, events=tuple(sorted([*plan.events, *more])))).execute()
     return sum("compacted its state" in each for each in caplog.messages)
+
+
+def repaired(caplog, plan):
+    """The same with damaged states and failing checkpoints too; returns the number of repairs.
+    No disk is lost, as that and damage could leave a partition without a majority."""
+    events = [each for each in plan.events if each[1] not in ("disk lost", "bit flip on the disk")]
+    rng, taken = Random(plan.seed), {each.step for each in events}
+    steps = [step for step in range(plan.steps) if step not in taken and rng.random() < 0.04]
+    events += [Event(step, rng.choice(UPKEEP).name, rng.getrandbits(32)) for step in steps]
+    run = run_of(replace(plan, events=tuple(sorted(events))))
+    with caplog.at_level(logging.INFO, "flo.snapshot"):
+        run.execute()
+    return sum("installing the copy" in each for each in caplog.messages)
+
+
+@pytest.mark.parametrize("size", [3, 5])
+def test_damaged_states_are_replaced(caplog, size):
+    assert sum(repaired(caplog, plan_of(seed, size)) for seed in (2, 4, 6))
+
+
+def test_damage_with_a_fresh_seed(caplog, fresh_or_named_seed):
+    repaired(caplog, plan_of(fresh_or_named_seed, 3))
 
 
 @pytest.mark.parametrize("size", SIZES)

@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING
 from cluster.control.admission import own_identity
 from cluster.control.founding import FoundingConfig
 from cluster.control.hosting import DELETED
+from cluster.findings.partitions import AWAITS_COPY
 from cluster.peers.frames import FrameDecoder, FrameError, encode_frame
 from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.raft.types import NodeId
 from cluster.storage.wal_errors import WalDamaged, WalFailed
-from cluster.upkeep.compaction import INSTALLING
+from cluster.upkeep.compaction import INSTALLING, REBUILDING
 from tests.simulation.devices import PowerCut, SimClock, StepExecutor
 from tests.simulation.network import Link, is_forwarded, unpacked
 from tests.simulation.node import LOG_BYTES_MAX, RARE_THINGS, TRANSFER, Setup, SimNode, address_of
@@ -350,7 +351,7 @@ class World:
             if not node.alive or node.has_failed_disk:
                 continue
             for number, partition in node.partitions.items():
-                if partition.broken not in (INSTALLING, DELETED):
+                if partition.broken not in (INSTALLING, DELETED, AWAITS_COPY, REBUILDING):
                     self._check_replica(node, number, partition)
 
     def is_excused(self, node: SimNode) -> bool:

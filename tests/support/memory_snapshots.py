@@ -26,6 +26,7 @@ class MemorySnapshots:
         self.note_level = note_level
         self.latest: SnapshotInfo | None = None
         self.content = b""
+        self.is_kept = True
         self.is_staged = False
         self.failures = 0
         """Number of next operations that fail because the disk is full."""
@@ -50,6 +51,9 @@ class MemorySnapshots:
 
     def unstage(self) -> None:
         self.is_staged = False
+
+    def remove(self) -> None:
+        self.latest, self.content, self.is_staged = None, b"", False
 
     def adopt(self, info: SnapshotInfo, content: bytes) -> None:
         """Makes this the newest snapshot."""

@@ -12,7 +12,7 @@ from cluster.state.packing import pack, unpack
 from cluster.state.store import KEY_BYTES_MAX, Table
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable, Iterator
+    from collections.abc import Callable, Generator, Iterable, Iterator
 
 
 class _Rows:
@@ -111,17 +111,53 @@ class MemoryWriteTransaction:
         return existed
 
 
+class MemoryCheckpoints:
+    """See `cluster.storage.checkpoints.Checkpoints`."""
+
+    def __init__(self, store: MemoryStore) -> None:
+        self._store = store
+        self.index = self.written_bytes = 0
+        self.durable: tuple[int, bytes] | None = None
+        self.errors: list[Exception] = []
+        """What the next ones raise."""
+
+    def begin(self, index: int) -> Callable[[], None]:
+        pinned, self.written_bytes = (index, self._store.dump()), 0
+
+        def write() -> None:
+            if self.errors:
+                raise self.errors.pop()
+            self.durable = pinned
+
+        return write
+
+    def end(self, *, is_durable: bool) -> None:
+        if is_durable:
+            assert self.durable is not None
+            self.index = self.durable[0]
+
+
 class MemoryStore:
     """A `Store` in memory.
 
-    To simulate a process crash, keep it; for a machine crash, create a new one. While `full` is
-    set, each commit raises `StoreFull`.
+    To simulate a process crash, keep it; for a machine crash, create a new one, or take
+    `rolled_back`. While `full` is set, each commit raises `StoreFull`.
     """
 
     def __init__(self) -> None:
         self.full = False
         self._tables = [_Rows({}, []) for _ in Table]
         self._readers = 0
+        self.checkpoints = MemoryCheckpoints(self)
+
+    def rolled_back(self) -> MemoryStore:
+        """What a start finds of its checkpoint; an empty store without one."""
+        if self.checkpoints.durable is None:
+            return MemoryStore()
+        index, content = self.checkpoints.durable
+        store = MemoryStore.from_dump(content)
+        store.checkpoints.index, store.checkpoints.durable = index, (index, content)
+        return store
 
     @contextmanager
     def read(self) -> Generator[MemoryReadTransaction]:

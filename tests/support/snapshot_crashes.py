@@ -7,6 +7,7 @@ from random import Random
 
 from cluster.assembly.data import NodeData
 from cluster.config.node import NodeConfig
+from cluster.levels import CHECKPOINTS
 from cluster.storage.records import COMMANDS_KIND
 from cluster.storage.snapshots import SnapshotInfo
 from cluster.storage.wal_config import WalConfig
@@ -70,6 +71,16 @@ class Disk:
     def store(self) -> None:
         """As a running node does from time to time."""
         self.data.replicas[0].store()
+
+    def checkpoint(self, meanwhile: Callable[[], None] = lambda: None) -> None:
+        self.data.note_level(CHECKPOINTS)
+        self.store()
+        checkpoints = self.data.checkpoints_of(0)
+        write = checkpoints.begin(self.replica_index)
+        meanwhile()
+        self.store()
+        write()
+        checkpoints.end(is_durable=True)
 
     def digest(self) -> str:
         return self.data.replicas[0].digest()

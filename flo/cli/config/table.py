@@ -332,8 +332,8 @@ _LIMITS = (
         "log_bytes_max",
         Kind.BYTES,
         256 * _MIB,
-        "Log size above which it is compacted, or half the size of the states if that is more."
-        " Fast writes raise it to at most four times the states, if the disk has room.",
+        "Log size above which it is compacted. It grows to half the size of the states for an"
+        " absent node or a backup, and with fewer than three replicas.",
     ),
     _limit("scan_page_bytes_max", Kind.BYTES, 200_000, "Size of a page of a scan."),
     _limit("answer_bytes_max", Kind.BYTES, 8 * _MIB, "Size of the values in one answer."),

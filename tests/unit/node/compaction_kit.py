@@ -7,6 +7,7 @@ from cluster.config.node import Limits
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
+from cluster.upkeep.checkpointing import Checkpointing
 from cluster.upkeep.compaction import Compaction
 from tests.simulation.devices import StepExecutor
 from tests.simulation.world import World
@@ -36,6 +37,8 @@ class Keeper:
     """One node with partitions of one replica each, and its compaction. Implements ReplicaHost."""
 
     can_rebuild = False
+    has_checkpoints = False
+    has_peers = False
 
     def __init__(
         self, partitions: int = 2, *, log_bytes_max: int = BOUND, free_bytes: int | None = None
@@ -49,10 +52,20 @@ class Keeper:
         self.reopened: list[int] = []
         self.replaced: list[int] = []
         self.reopen_error: Exception | None = None
+        self.checkpoint_executor = StepExecutor()
+        self.checkpointing = Checkpointing(
+            self.node.partitions,
+            self.checkpoints_of,
+            clock=self.cluster.clock,
+            executor=self.checkpoint_executor,
+            call_soon_threadsafe=self.callbacks.append,
+            on_failure=self.failures.append,
+        )
         self.compaction = Compaction(
             wal=self.node.wal,
             partitions=self.node.partitions,
             host=self,
+            checkpointing=self.checkpointing,
             clock=self.cluster.clock,
             executor=self.executor,
             call_soon_threadsafe=self.callbacks.append,
@@ -62,6 +75,13 @@ class Keeper:
             free_bytes=lambda: free_bytes,
         )
         self.rng = Random(1)
+
+    def checkpoints_of(self, partition: int):
+        store = self.node.partitions[partition].replica.backing
+        return store.checkpoints if self.has_checkpoints else None
+
+    def is_replaceable(self, partition: int) -> bool:
+        return self.has_checkpoints and self.has_peers
 
     def state_bytes(self) -> int:
         return self.states
@@ -100,6 +120,7 @@ class Keeper:
     def look(self) -> None:
         """The timer of a node, but no turn: nothing is synced."""
         self.cluster.clock.advance(0.1)
+        self.checkpointing.tick()
         self.compaction.tick()
         while self.callbacks:
             self.callbacks.pop(0)()

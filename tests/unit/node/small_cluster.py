@@ -90,6 +90,9 @@ class SmallData:
     def state_bytes(self) -> int:
         return 0
 
+    def checkpoints_of(self, number: int) -> None:
+        return None
+
     def reopen_from_snapshot(self, number: int) -> None:
         raise AssertionError("nobody sends snapshots here")
 

@@ -8,7 +8,6 @@ import os
 import resource
 import subprocess
 import sys
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -325,40 +324,16 @@ class TestFailingDisk:
         store.close()
         assert value_after(path, BOOT) is None
 
-    @linux_only
     def test_a_copy_of_what_the_disk_has_lost_is_no_snapshot(
-        self, path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+        self, path: Path, tmp_path: Path
     ) -> None:
-        def lost(*_: object) -> int:
-            raise OSError(errno.EIO, os.strerror(errno.EIO))
-
         store = LmdbStore(path, boot_id=BOOT)
         write(store)
-        # The kernel tells each descriptor.
-        monkeypatch.setattr(os, "pwrite", lost)
         store._env = FailingSync(store._env)
         with (tmp_path / "copy").open("wb") as copy, pytest.raises(SyncFailed, match=r"data\.mdb"):
             store.copy_to(copy.fileno())
         store.close()
         assert value_after(path, BOOT) is None
-
-    @pytest.mark.parametrize("files", [1024, 65_536])
-    @linux_only
-    def test_a_copy_syncs_the_whole_state_only_if_no_file_can_be_spared(
-        self, path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, files: int
-    ) -> None:
-        monkeypatch.setattr(resource, "getrlimit", lambda _: (files, files))
-        before = len(os.listdir("/dev/fd"))
-        store = LmdbStore(path, boot_id=BOOT)
-        write(store)
-        content = (path / "data.mdb").read_bytes()
-        env = store._env = FailingSync(store._env)
-        with (tmp_path / "copy").open("wb") as copy, suppress(SyncFailed):
-            store.copy_to(copy.fileno())
-        assert env._failed == (files == 1024)
-        assert (path / "data.mdb").read_bytes() == content
-        store.discard()
-        assert len(os.listdir("/dev/fd")) == before
 
     def test_a_disk_error_is_no_full_disk(self, path: Path) -> None:
         class Broken:

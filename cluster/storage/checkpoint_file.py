@@ -1,0 +1,101 @@
+"""The file `checkpoint` beside a state: the heads of LMDB's two meta pages, as they were when the
+state was last synced. Writing them back returns the state to that version.
+
+The file is one sector, overwritten in place: that is atomic, and needs no space on a full disk.
+"""
+
+from __future__ import annotations
+
+import os
+from struct import Struct
+from typing import TYPE_CHECKING, Final
+
+import lmdb
+
+from cluster.state.errors import CorruptState
+from cluster.storage.files import sync_path
+from flo.wire.crc import crc32
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+NAME: Final = "checkpoint"
+_MAGIC: Final = b"FCP1"
+_META_BYTES: Final = 240
+"""LMDB 0.9 uses 152 bytes of a meta page."""
+_CRC_BYTES: Final = 4
+# magic, page size, LMDB's transaction id, both meta pages
+_BODY: Final = Struct(f"<4sIQ12x{_META_BYTES}s{_META_BYTES}s")
+
+
+def has_checkpoint(folder: Path) -> bool:
+    return (folder / NAME).exists()
+
+
+def record_of(env: lmdb.Environment, data: Path) -> bytes:
+    """The checkpoint of the last commit; no other one may be under way. Raises OSError."""
+    page_bytes: int = env.stat()["psize"]
+    with data.open("rb", buffering=0) as file:
+        first, second = [os.pread(file.fileno(), _META_BYTES, at) for at in (0, page_bytes)]
+    body = _BODY.pack(_MAGIC, page_bytes, env.info()["last_txnid"], first, second)
+    return crc32(body).to_bytes(_CRC_BYTES, "little") + body
+
+
+def record_of_copy(data: Path) -> bytes:
+    """The same for a file that is not open. Raises OSError."""
+    try:
+        with _opened(data) as env:
+            return record_of(env, data)
+    except lmdb.Error as error:
+        raise OSError(f"{data}: {error}") from error
+
+
+def read_record(folder: Path) -> bytes:
+    """Raises OSError and CorruptState."""
+    record = (folder / NAME).read_bytes()
+    body = record[_CRC_BYTES:]
+    is_sealed = record[:_CRC_BYTES] == crc32(body).to_bytes(_CRC_BYTES, "little")
+    if len(body) != _BODY.size or not is_sealed or not body.startswith(_MAGIC):
+        raise CorruptState(f"{folder / NAME} does not match its checksum")
+    return record
+
+
+def write_record(folder: Path, record: bytes, *, is_first: bool) -> None:
+    """Makes it durable; with `is_first` also the file's name. Raises OSError and SyncFailed; the
+    disk may then have this record or the former one."""
+    path = folder / NAME
+    if path.exists():
+        with path.open("r+b") as file:
+            file.write(record)
+        sync_path(path)
+    else:
+        temporary = path.with_suffix(".tmp")
+        temporary.write_bytes(record)
+        sync_path(temporary)
+        temporary.replace(path)
+    if is_first:
+        sync_path(folder)
+
+
+def roll_back(data: Path, record: bytes) -> None:
+    """Returns a file that is not open to a checkpoint. It needs no sync, as each start repeats it.
+    Raises OSError and CorruptState."""
+    _, page_bytes, transaction, first, second = _BODY.unpack(record[_CRC_BYTES:])
+    if _is_before(data, transaction):
+        raise CorruptState("the file is older than its checkpoint")
+    with data.open("r+b", buffering=0) as file:
+        for offset, meta in ((0, first), (page_bytes, second)):
+            if os.pread(file.fileno(), _META_BYTES, offset) != meta:
+                os.pwrite(file.fileno(), meta, offset)
+
+
+def _is_before(data: Path, transaction: int) -> bool:
+    try:
+        with _opened(data) as env:
+            return env.info()["last_txnid"] < transaction
+    except lmdb.Error:
+        return False  # The meta pages may be all that is wrong with it.
+
+
+def _opened(data: Path) -> lmdb.Environment:
+    return lmdb.open(os.fspath(data), subdir=False, readonly=True, lock=False)

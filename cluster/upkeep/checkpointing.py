@@ -1,0 +1,147 @@
+"""Decides when the states of a node get checkpoints, and writes one at a time in a thread."""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from concurrent.futures import Executor, Future
+
+    from cluster.partition.partition import Partition
+    from cluster.storage.checkpoints import Checkpoints
+    from cluster.util.clock import Clock
+
+logger = logging.getLogger("flo.snapshot")
+
+EVERY_S: Final = 10.0
+"""Limits what a start has to apply again."""
+WRITTEN_BYTES_MAX: Final = 128 << 20
+"""Shared by all states. Replaced pages are reused only after a checkpoint, so files grow by it."""
+_WRITTEN_BYTES_LEAST: Final = 2 << 20
+_LOOK_EVERY_S: Final = 0.1
+_RETRY_S: Final = 1.0
+
+
+class Checkpointing:
+    """Call `tick` often; it does not block. `checkpoints_of` returns None below the level."""
+
+    def __init__(
+        self,
+        partitions: Mapping[int, Partition],
+        checkpoints_of: Callable[[int], Checkpoints | None],
+        *,
+        clock: Clock,
+        executor: Executor,
+        call_soon_threadsafe: Callable[[Callable[[], None]], object],
+        on_failure: Callable[[BaseException], None],
+    ) -> None:
+        self._partitions = partitions
+        self._checkpoints_of = checkpoints_of
+        self._clock = clock
+        self._executor = executor
+        self._call_soon_threadsafe = call_soon_threadsafe
+        self._on_failure = on_failure
+        self._queue: dict[int, bool] = {}
+        """The partitions that are due, in order, and whether the log waits for each."""
+        self._writing: int | None = None
+        self._begun_at: dict[int, float] = {}
+        self._retry_at: dict[int, float] = {}
+        self._look_at = 0.0
+        self._is_stopped = False
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether the log waits for a checkpoint that is queued or being written."""
+        return any(self._queue.values())
+
+    def index_of(self, number: int) -> int | None:
+        """The last entry in a state's checkpoint; 0 before the first, None below the level."""
+        checkpoints = self._checkpoints_of(number)
+        return None if checkpoints is None else checkpoints.index
+
+    def uses(self, number: int) -> bool:
+        """Whether the thread works on a state, which must then stay open."""
+        return self._writing == number
+
+    def want(self, number: int) -> None:
+        """Asks for a checkpoint of what is stored, since the log needs it."""
+        self._queue[number] = True
+        self._go_on()
+
+    def tick(self) -> None:
+        now = self._clock.monotonic()
+        if now >= self._look_at:
+            self._look_at = now + _LOOK_EVERY_S
+            for number in self._partitions:
+                if number not in self._queue and self._is_due(number, now):
+                    self._queue[number] = False
+            self._go_on()
+
+    def stop(self) -> None:
+        self._is_stopped = True
+
+    def _outdated(self, number: int) -> Checkpoints | None:
+        """Those of a running replica that has stored something since its last one."""
+        partition = self._partitions.get(number)
+        if partition is None or partition.broken:
+            return None
+        checkpoints = self._checkpoints_of(number)
+        if checkpoints is None or checkpoints.index >= partition.replica.stored_index:
+            return None
+        return checkpoints if self._clock.monotonic() >= self._retry_at.get(number, 0.0) else None
+
+    def _is_due(self, number: int, now: float) -> bool:
+        checkpoints = self._outdated(number)
+        if checkpoints is None:
+            return False
+        share = max(_WRITTEN_BYTES_LEAST, WRITTEN_BYTES_MAX // len(self._partitions))
+        needs_pages = checkpoints.written_bytes >= share or self._partitions[number].disk_full
+        is_old = number not in self._begun_at or now >= self._begun_at[number] + EVERY_S
+        return needs_pages or is_old or not checkpoints.index
+
+    def _go_on(self) -> None:
+        while self._queue and self._writing is None and not self._is_stopped:
+            number = next(iter(self._queue))
+            checkpoints = self._outdated(number)
+            if checkpoints is None:
+                del self._queue[number]
+            else:
+                self._begin(number, checkpoints)
+
+    def _begin(self, number: int, checkpoints: Checkpoints) -> None:
+        try:
+            write = checkpoints.begin(self._partitions[number].replica.stored_index)
+        except OSError as error:
+            self._failed(number, error)
+            return
+        self._writing, self._begun_at[number] = number, self._clock.monotonic()
+
+        def wake(job: Future[None]) -> None:
+            self._call_soon_threadsafe(partial(self._end, number, checkpoints, job.exception()))
+
+        self._executor.submit(write).add_done_callback(wake)
+
+    def _end(self, number: int, checkpoints: Checkpoints, error: BaseException | None) -> None:
+        self._writing = None
+        del self._queue[number]
+        if self._is_stopped:
+            return
+        checkpoints.end(is_durable=error is None)
+        if error is None:
+            self._retry_at.pop(number, None)
+        elif isinstance(error, OSError):
+            self._failed(number, error)
+        else:
+            self._is_stopped = True
+            self._on_failure(error)
+        self._go_on()
+
+    def _failed(self, number: int, error: OSError) -> None:
+        if number not in self._retry_at:
+            logger.error(
+                "partition %d: checkpoint: %s; tried again every %g s", number, error, _RETRY_S
+            )
+        self._retry_at[number] = self._clock.monotonic() + _RETRY_S

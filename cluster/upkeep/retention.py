@@ -1,0 +1,82 @@
+"""What a node keeps although its checkpoints make it unnecessary: entries that an absent replica or
+a backup will ask for, and snapshots that were used a moment ago."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from cluster.partition.partition import Partition
+    from cluster.raft.types import NodeId
+    from cluster.storage.wal import Wal
+    from cluster.util.clock import Clock
+
+SNAPSHOT_S: Final = 60.0
+BACKUP_S: Final = 900.0
+"""Both count from the last use."""
+
+
+class Retention:
+    def __init__(self, wal: Wal, partitions: Mapping[int, Partition], clock: Clock) -> None:
+        self._wal = wal
+        self._partitions = partitions
+        self._clock = clock
+        self._absent: dict[NodeId, int] = {}
+        """The log's newest full segment when a node was first missed."""
+        self._backed_up: dict[int, int] = {}
+        """By partition, the last entry that a backup has."""
+        self._backup_until = 0.0
+        self._used_at: dict[int, float] = {}
+
+    def note_backup(self, number: int, index: int) -> None:
+        """A backup will ask for the entries after this one."""
+        now = self._clock.monotonic()
+        if now >= self._backup_until:
+            self._backed_up.clear()
+        self._backed_up[number], self._backup_until = index, now + BACKUP_S
+
+    def note_snapshot_use(self, number: int) -> None:
+        self._used_at[number] = self._clock.monotonic()
+
+    def is_snapshot_unused(self, partition: Partition) -> bool:
+        number, now = partition.partition_id, self._clock.monotonic()
+        if partition.transfer.is_active:
+            self._used_at[number] = now
+        return now >= self._used_at.setdefault(number, now) + SNAPSHOT_S
+
+    def wants_long_log(self, short_bytes: int, long_bytes: int) -> bool:
+        """Whether somebody needs entries that a log of the first size lacks."""
+        wal = self._wal
+        if self._awaits_node():
+            return True
+        if wal.bytes_in_use <= short_bytes or long_bytes <= short_bytes:
+            return False
+        last = wal.last_sequence_before(keep_bytes=short_bytes - wal.segment_bytes)
+        return any(self._is_needed(each, last) for each in self._partitions.values())
+
+    def _awaits_node(self) -> bool:
+        """Followers wait too, since they may lead when it returns. Once the log has lost what a
+        node has missed, that node needs copies anyway."""
+        wal = self._wal
+        newest = wal.last_sequence_before(keep_bytes=0)
+        absent: dict[NodeId, int] = {}
+        for partition in self._partitions.values():
+            members = partition.group.members
+            for each in members.current.voters + members.current.learners:
+                if each.node != members.own.node and each.node not in members.linked:
+                    absent[each.node] = self._absent.get(each.node, newest)
+        self._absent = absent
+        segments = wal.bytes_in_use // wal.segment_bytes
+        return any(newest - since < segments for since in absent.values())
+
+    def _is_needed(self, partition: Partition, sequence: int) -> bool:
+        group, log = partition.group, self._wal.group(partition.partition_id)
+        index = log.compaction_index(sequence)
+        if index is None or partition.broken:
+            return False
+        backed_up = self._backed_up.get(partition.partition_id, index)
+        if log.base_index <= backed_up < index and self._clock.monotonic() < self._backup_until:
+            return True
+        return group.is_leader and group.followers.any_lacks(index)

@@ -1,0 +1,73 @@
+"""Checks the checksums of all stored rows, slowly, so that damage in cold data is repaired while
+the other replicas still have it."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from cluster.state.checksum import unseal
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from random import Random
+
+    from cluster.partition.partition import Partition
+    from cluster.state.store import ReadTransaction, Store
+    from cluster.util.clock import Clock
+
+FIRST_WITHIN_S: Final = 3600.0
+PASS_EVERY_S: Final = 86_400.0
+STEP_EVERY_S: Final = 1.0
+_STEP_S: Final = 0.002
+_STEP_ROWS: Final = 4096
+
+
+class Scrubbing:
+    """Call `tick` often. Time and order are random, so that replicas do not stop together, and
+    restarts leave no partition out."""
+
+    def __init__(self, partitions: Mapping[int, Partition], clock: Clock, rng: Random) -> None:
+        self._partitions = partitions
+        self._clock = clock
+        self._rng = rng
+        self._pass_at = clock.monotonic() + rng.uniform(FIRST_WITHIN_S / 10, FIRST_WITHIN_S)
+        self._step_at = 0.0
+        self._left: list[int] = []
+        self._table, self._key = 0, b""
+
+    def tick(self) -> None:
+        now = self._clock.monotonic()
+        if now < self._step_at:
+            return
+        self._step_at = now + STEP_EVERY_S
+        if not self._left and now >= self._pass_at:
+            self._pass_at, self._left = now + PASS_EVERY_S, list(self._partitions)
+            self._rng.shuffle(self._left)
+        if self._left and not self._go_on(self._partitions.get(self._left[-1]), now + _STEP_S):
+            self._left.pop()
+            self._table, self._key = 0, b""
+
+    def _go_on(self, partition: Partition | None, until: float) -> bool:
+        """Whether rows are left. Damage stops the replica, so the others must be there."""
+        if partition is None or partition.snapshots.is_kept:
+            return False
+        members = partition.group.members
+        if not members.linked.issuperset(members.peers):
+            return True
+        return partition.look(partial(self._check, partition.replica.backing, until)) is True
+
+    def _check(self, store: Store, until: float, _applied: ReadTransaction) -> bool:
+        count = 0
+        with store.read() as txn:
+            while self._table < len(Table):
+                table = Table(self._table)
+                for key, value in txn.scan(table, self._key):
+                    if count and (count >= _STEP_ROWS or self._clock.monotonic() >= until):
+                        self._key = key
+                        return True
+                    unseal(table, key, value)
+                    count += 1
+                self._table, self._key = self._table + 1, b""
+        return False

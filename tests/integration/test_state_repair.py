@@ -1,0 +1,105 @@
+"""A damaged state without a snapshot is replaced by a peer's copy, without an operator."""
+
+import logging
+import shutil
+
+import pytest
+
+from cluster.findings.partitions import AWAITS_COPY
+from cluster.state.checksum import unseal
+from cluster.state.store import Table
+from tests.backup.restore_kit import files_of, flip
+from tests.integration.nodes_here import all_level, check_written, nodes_here, write
+from tests.support.waiting import until
+
+COUNT = 900
+
+
+def cut(folder):
+    with (folder / "data.mdb").open("r+b") as file:
+        file.truncate(20_000)
+
+
+def killed_twice(folder):
+    (folder / "opening").touch()
+    (folder / "opening-again").touch()
+
+
+DAMAGES = {
+    "cut": cut,
+    "removed": shutil.rmtree,
+    "data removed": lambda folder: (folder / "data.mdb").unlink(),
+    "checkpoint removed": lambda folder: (folder / "checkpoint").unlink(),
+    "checkpoint damaged": lambda folder: flip(folder / "checkpoint", 100),
+    "opening kills": killed_twice,
+}
+
+
+@pytest.fixture
+async def nodes(tmp_path, caplog):
+    caplog.set_level(logging.INFO, "flo.snapshot")
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, COUNT)
+        await all_level(nodes)
+        data = nodes.running[3]._data
+        await until(lambda: data.wal.group(0).base_index)
+        yield nodes
+
+
+async def damage(nodes, how):
+    await nodes.stop(3)
+    shutil.rmtree(nodes.data_dir(3) / "snapshots" / "0000")
+    folder = nodes.data_dir(3) / "state" / "0000"
+    how(folder)
+    return folder
+
+
+async def is_repaired(nodes):
+    await until(lambda: nodes.running[3].partitions[0].serves)
+    await all_level(nodes)
+
+
+async def test_each_kind_of_damage_is_repaired_after_the_start(nodes, caplog):
+    for name, how in DAMAGES.items():
+        caplog.clear()
+        await damage(nodes, how)
+        await write(nodes, 10, tag=name)
+        await nodes.start(3)
+        await is_repaired(nodes)
+        assert "partition 0: installing the copy" in caplog.text, name
+        assert "partition 1: installing" not in caplog.text, name
+    await nodes.stop(1)
+    await write(nodes, 20, tag="it still votes")
+    await check_written(nodes, COUNT)
+
+
+async def test_one_kill_during_the_start_costs_no_copy(nodes):
+    await damage(nodes, lambda folder: (folder / "opening").touch())
+    await nodes.start(3)
+    assert nodes.running[3].partitions[0].broken is None
+
+
+async def test_without_a_majority_of_the_others_its_files_stay(nodes, caplog):
+    folder = await damage(nodes, cut)
+    before = files_of(folder)
+    await nodes.stop(2)
+    await nodes.start(3)
+    partitions = nodes.running[3].partitions
+    await until(lambda: partitions[0].broken == AWAITS_COPY and partitions[1].group.leader)
+    await until(lambda: not nodes.running[1].partitions[0].group.is_leader)
+    assert "copying the state" not in caplog.text
+    after = files_of(folder)
+    assert [name for name in before if before[name] != after[name] and "data" in str(name)] == []
+    await nodes.start(2)
+    await is_repaired(nodes)
+    await check_written(nodes, COUNT)
+
+
+async def test_damage_is_repaired_while_the_node_runs_and_again(nodes):
+    for _ in range(2):
+        partition = nodes.running[3].partitions[0]
+        partition.look(lambda _: unseal(Table.KV, b"key", b"damaged"))
+        assert partition.broken
+        await write(nodes, 50, tag="meanwhile")
+        await is_repaired(nodes)
+    await check_written(nodes, COUNT)

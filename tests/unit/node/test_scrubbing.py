@@ -1,0 +1,40 @@
+"""Damage in rows that nobody reads is found in the background."""
+
+from random import Random
+
+import pytest
+
+from cluster.state.checksum import seal
+from cluster.state.store import Table
+from cluster.upkeep.scrubbing import FIRST_WITHIN_S, PASS_EVERY_S, STEP_EVERY_S, Scrubbing
+from tests.unit.node.compaction_kit import Keeper
+
+
+@pytest.mark.parametrize("row", [0, 4095, 4096, 9999])
+def test_a_pass_finds_any_damaged_row_and_stops_only_its_replica(row):
+    keeper = Keeper()
+    partitions, clock = keeper.node.partitions, keeper.cluster.clock
+    scrubbing = Scrubbing(partitions, clock, Random(row))
+
+    def scrub(after_s):
+        clock.advance(after_s)
+        for _ in range(8):
+            clock.advance(STEP_EVERY_S)
+            scrubbing.tick()
+        return [each.broken for each in partitions.values() if each.broken]
+
+    keys = [b"%05d" % number for number in range(10_000)]
+    for partition in partitions.values():
+        partition.snapshots.is_kept = False
+        with partition.replica.backing.write() as txn:
+            txn.put_all(Table.LISTENS, [(key, seal(key, b"value")) for key in keys])
+    assert not scrub(FIRST_WITHIN_S)
+    with partitions[1].replica.backing.write() as txn:
+        txn.put(Table.LISTENS, keys[row], b"damaged")
+    assert not scrub(FIRST_WITHIN_S), "the next pass is not due"
+    members = partitions[1].group.members
+    members.peers = (2, 3)
+    assert not scrub(PASS_EVERY_S), "the other replicas are away"
+    members.linked |= {2, 3}
+    (why,) = scrub(0)
+    assert why.startswith(f"CorruptState: table LISTENS, key {keys[row]!r}")
