@@ -85,6 +85,8 @@ class Round:
     """From the healing until every partition had acknowledged a write."""
     phases: list[Phase] = field(default_factory=list)
     """Empty unless its conditions were lasting ones."""
+    healing_s: float | None = None
+    """How long the healing took, up to `healed_s`. Killed nodes start in this time."""
 
 
 @dataclass

@@ -251,10 +251,12 @@ class _Hurting:
             rounds.replaced.update(number for number, n in leaders.items() if n in silenced)
             await self.load.more()
         await asyncio.sleep(max(0.0, ends - time.monotonic()))
+        healing_from_s = self._now_s()
         # The last one first: a node on an empty disk needs the others to start.
         for fault in reversed(faults):
             await fault.heal(cluster)
         record.healed_s = self._now_s()
+        record.healing_s = round(record.healed_s - healing_from_s, 2)
         rounds.faults.update(chosen.keys())
         rounds.lost += (x for each in faults if isinstance(each, PowerCut) for x in each.losses)
         await cluster.settle()

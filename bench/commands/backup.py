@@ -107,7 +107,7 @@ def backup(
                 cluster.start(node)
             uvloop.run(_measure(cluster, plan, tables, minutes_max))
         except (RuntimeError, ConnectionError) as error:
-            raise RuntimeError("\n".join([str(error), *_last_words(cluster)])) from error
+            raise RuntimeError("\n".join([str(error), *last_words(cluster)])) from error
         finally:
             tables.progress.clear()
             cluster.__exit__(None, None, None)
@@ -134,7 +134,7 @@ async def _measure(
         ) from None
 
 
-def _last_words(cluster: MeasuredCluster) -> list[str]:
+def last_words(cluster: MeasuredCluster) -> list[str]:
     return [
         f"{log.stem}: {line}"
         for log in sorted(cluster.directory.glob("node-*.log"))

@@ -15,6 +15,7 @@ from bench.commands.redis import redis
 from bench.commands.run import run
 from bench.commands.runs import find, runs, sleepers
 from bench.commands.scaling import scaling
+from bench.commands.storage import storage
 from bench.commands.workflows import workflow_costs, workflows
 
 COMMANDS = {
@@ -22,7 +23,7 @@ COMMANDS = {
     for command in (
         *(run, compare, plot, peers, redis, http, access, runs, sleepers, find, workflows),
         *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
-        *(liveness, backup, idle, client_cost, queue_length, scaling),
+        *(liveness, backup, storage, idle, client_cost, queue_length, scaling),
     )
 }
 COUNTERS_ELSEWHERE = (

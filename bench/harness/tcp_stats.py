@@ -1,4 +1,4 @@
-"""How much a process has received over TCP, as the kernel counts it: see sock_diag(7)."""
+"""How much a process has sent and received over TCP, as the kernel counts it: see sock_diag(7)."""
 
 import os
 import socket
@@ -18,9 +18,9 @@ _REQUEST = Struct("=BBBBI48x")
 _SOCKET = Struct("=4x2s62xI")
 """Its own port, and the inode that a file descriptor names."""
 _ATTRIBUTE = Struct("=HH")
-_RECEIVED_AT = 128
-"""Where `struct tcp_info` has `tcpi_bytes_received`."""
-_RECEIVED = Struct("=Q")
+_COUNTS_AT = 120
+"""Where `struct tcp_info` has `tcpi_bytes_acked` and `tcpi_bytes_received`."""
+_COUNTS = Struct("=QQ")
 _READ_BYTES = 1 << 20
 
 
@@ -28,6 +28,7 @@ class _Socket(NamedTuple):
     local_port: int
     inode: int
     received: int
+    sent: int
 
 
 class Received:
@@ -50,6 +51,13 @@ class Received:
     def total(self) -> int:
         """Bytes, as far as they were seen."""
         return sum(self._by_socket.values())
+
+
+def traffic_of(pid: int) -> tuple[int, int]:
+    """Bytes received and sent on the connections that a process has open."""
+    own = set(_inodes(pid))
+    found = [each for each in _sockets() if each.inode in own]
+    return sum(each.received for each in found), sum(each.sent for each in found)
 
 
 def _inodes(pid: int) -> Iterator[int]:
@@ -81,14 +89,14 @@ def _sockets() -> Iterator[_Socket]:
 
 def _read(message: bytes) -> _Socket:
     local, inode = _SOCKET.unpack_from(message)
-    received = 0
+    sent = received = 0
     at = _SOCKET.size
     while at < len(message):
         length, kind = _ATTRIBUTE.unpack_from(message, at)
         if kind == _TCP_INFO:
-            (received,) = _RECEIVED.unpack_from(message, at + _ATTRIBUTE.size + _RECEIVED_AT)
+            sent, received = _COUNTS.unpack_from(message, at + _ATTRIBUTE.size + _COUNTS_AT)
         at += _aligned(length)
-    return _Socket(int.from_bytes(local), inode, received)
+    return _Socket(int.from_bytes(local), inode, received, sent)
 
 
 def _aligned(length: int) -> int:

@@ -140,6 +140,7 @@ async def test_others_must_do_the_work_during_a_fault_that_leaves_a_majority():
     (done,) = rounds.done
     assert (done.groups, done.nodes, done.has_majority) == (["kill"], [9], True)
     assert done.healed_s > done.began_s
+    assert 0 <= done.healing_s < done.healed_s - done.began_s
     assert rounds.checks()[0].evidence == "1 fault of 1 kind; 1 leader replaced"
 
 

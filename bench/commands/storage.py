@@ -1,0 +1,150 @@
+"""`flo bench storage`."""
+
+import shutil
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TypeVar
+
+import click
+import uvloop
+
+from bench.commands.backup import last_words
+from bench.commands.measurement import measurement
+from bench.commands.options import (
+    Seconds,
+    chosen,
+    keep,
+    place_options,
+    seconds_option,
+    told_in_a_sentence,
+)
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.releases import NoSuchProgramError, Program, find_program
+from bench.harness.tables import Tables
+from bench.storage.lab import Lab, StoragePlan
+from bench.storage.nodes import MB
+from bench.storage.rows import ROWS
+from flo import FloError
+
+_C = TypeVar("_C", bound=Callable[..., object])
+_Steps = Mapping[str, Callable[[Lab], Awaitable[None]]]
+
+_NODES, _PARTITIONS = 3, 8
+_REPLAY_PARTITIONS, _REPLAY_MB = 64, 100
+_MB_MAX = 100_000
+
+
+def _mb_option(name: str, default: int, text: str) -> Callable[[_C], _C]:
+    kind = click.IntRange(1, _MB_MAX)
+    return click.option(name, type=kind, default=default, metavar="N", help=text)
+
+
+@measurement("storage", "--mb 2000 --rows rest,start")
+@_mb_option("--mb", StoragePlan.mb, "MB of values in the state.")
+@click.option(
+    "--rows",
+    default="all",
+    callback=chosen(list(ROWS)),
+    metavar="NAMES",
+    help=f"Some of {', '.join(ROWS)}; or all.",
+)
+@_mb_option("--hot-mb", StoragePlan.hot_mb, "MB that are put to 64 keys.")
+@_mb_option("--away-mb", StoragePlan.away_mb, "MB that are put while a node is down.")
+@seconds_option(
+    "--seconds",
+    Seconds(0.1),
+    StoragePlan.seconds,
+    "Seconds of load in a window, and before a power cut.",
+)
+@seconds_option(
+    "--rest", Seconds(0), StoragePlan.rest_s, "Seconds without load before the disk is measured."
+)
+@click.option(
+    "--repetitions",
+    type=click.IntRange(1),
+    default=StoragePlan.repetitions,
+    metavar="N",
+    help="Repetitions of the rows cpu and start.",
+)
+@click.option(
+    "--release",
+    metavar="RELEASE",
+    help="What the nodes run: the Python of another environment, or a commit of the clone.",
+)
+@place_options
+def storage(
+    *,
+    mb: int,
+    rows: tuple[str, ...],
+    hot_mb: int,
+    away_mb: int,
+    seconds: float,
+    rest: float,
+    repetitions: int,
+    release: str | None,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure disk use and recovery at a given size.
+
+    Fills three nodes with values of 4 kB, and prints each figure beside its target.
+    """
+    plan = StoragePlan(mb, hot_mb, away_mb, seconds, rest, repetitions)
+    runs: list[tuple[int, StoragePlan, _Steps]] = []
+    if shared := {name: row for name, row in ROWS.items() if name in rows and name != "replay"}:
+        runs.append((_PARTITIONS, plan, {"fill": Lab.fill, **shared}))
+    if "replay" in rows:
+        small = replace(plan, mb=min(mb, _REPLAY_MB))
+        runs.append((_REPLAY_PARTITIONS, small, {"replay": ROWS["replay"]}))
+    tables = Tables(sum(len(steps) for _, _, steps in runs))
+    with told_in_a_sentence(), TemporaryDirectory(prefix="flo-bench-", dir=directory) as scratch:
+        program = _program(release, Path(scratch))
+        try:
+            for partitions, own, steps in runs:
+                _check_space(Path(scratch), own.mb)
+                cluster = MeasuredCluster(_NODES, partitions, Path(scratch), settings=setting)
+                if program is not None:
+                    cluster.programs = dict.fromkeys(cluster.client_ports, program)
+                tables.say(f"nodes: {_NODES}, partitions: {partitions}, values: {own.mb:,} MB")
+                _run(Lab(cluster, own, tables), steps)
+        finally:
+            tables.progress.clear()
+            if tables.rows:
+                keep(json, tables.rows)
+
+
+def _program(release: str | None, scratch: Path) -> Program | None:
+    try:
+        return None if release is None else find_program(release, scratch / "release")
+    except NoSuchProgramError as error:
+        raise click.BadParameter(str(error), param_hint="--release") from error
+
+
+def _check_space(scratch: Path, mb: int) -> None:
+    needed, free = round(_NODES * (1.3 * mb + 400)), shutil.disk_usage(scratch).free // MB
+    if free < needed:
+        raise click.ClickException(
+            f"the nodes need at least {needed:,} MB, and {scratch.parent} has {free:,} MB free:"
+            " give a lower --mb, or another --dir"
+        )
+
+
+def _run(lab: Lab, steps: _Steps) -> None:
+    async def measure() -> None:
+        for name, step in steps.items():
+            await lab.begin(name)
+            await step(lab)
+
+    # Not `with`, which promises to keep the directory after an error: it may have gigabytes.
+    try:
+        for node in lab.cluster.client_ports:
+            lab.cluster.start(node)
+        uvloop.run(measure())
+    except (RuntimeError, OSError, FloError) as error:
+        why = str(error) or "a node does not answer"
+        raise RuntimeError("\n".join([why, *last_words(lab.cluster)])) from error
+    finally:
+        lab.cluster.__exit__(None, None, None)

@@ -1,0 +1,1 @@
+"""What a large state costs: `flo bench storage`."""
