@@ -14,6 +14,7 @@ from cluster.assembly.data import NodeData
 from cluster.config.node import NodeConfig
 from cluster.node import NodeCore
 from cluster.partition.replica import Replica
+from cluster.state.checksum import unseal
 from cluster.state.store import Table
 from cluster.storage.sealed_files import read_sealed, write_sealed
 from cluster.testing import HeldPorts
@@ -114,6 +115,7 @@ def tables_of(replica: Replica) -> list[tuple[str, str]]:
         for table in Table:
             digest = blake2b(digest_size=8)
             for row in txn.scan(table, b""):
+                unseal(table, *row)  # The background check expects a checksum in every row.
                 _add(digest, row)
             found.append((table.name, digest.hexdigest()))
     return found

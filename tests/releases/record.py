@@ -109,17 +109,17 @@ async def killed(release: str) -> None:
             await recording.note_all(client, told, 1)
             cluster.kill(1)
         recording.pack()
-    for name in SMALL_LOG:
-        del os.environ[name]
 
 
 async def three(release: str) -> None:
     """Three nodes: one has had to take entries back; one is stopped, and behind the others."""
+    os.environ.update(SMALL_LOG)
     with LocalCluster(3, PARTITIONS) as cluster:
         await wait_until_settled(cluster)
         recording = Recording(release, "three", cluster)
         async with _client(cluster) as client:
             told = await recording.write(client)
+            await _compact(client, cluster)
             await _take_back(cluster, client)
             recording.note_digests(1, 2, 3)
             cluster.stop(3)
@@ -157,7 +157,7 @@ def _oldest_segment(cluster: LocalCluster) -> Path:
 
 
 async def _compact(client: FloClient, cluster: LocalCluster) -> None:
-    """Writes until the log has let its first segment go: each partition has a snapshot then."""
+    """Writes until the log has let its first segment go."""
     first, traffic = _oldest_segment(cluster), bytes(900 << 10)
     for _ in range(_LOG_BYTES_AT_MOST // len(traffic)):
         await client.queue.enqueue("traffic", traffic, EnqueueOptions(priority=1))

@@ -4,22 +4,44 @@ A failure means that the layout of a row, or the effect of a command, has change
 """
 
 import shutil
+from contextlib import ExitStack
 
 from cluster.assembly.data import NodeData
+from cluster.restore.node_files import NodeFiles
 from tests.releases.kept import Kept, tables_of
 
 
-def test_states_and_logs_lead_to_the_bytes_that_the_release_had(kept: Kept) -> None:
+def test_states_and_logs_lead_to_the_bytes_that_the_release_had(kept: Kept, tmp_path) -> None:
     for node in kept.nodes:
+        replaceable, others = _states_of(kept, node)
+        for folder in others:
+            shutil.copytree(folder, tmp_path / folder.name)
         # A node that stops hands over, so its states may end at entries without a known digest.
         with_states, differing = _at_the_end(kept, node, needs_digest=False)
         assert not differing
         # Now from the snapshots, and without one from the first entry.
-        shutil.rmtree(kept.folder / f"node-{node}" / "state")
+        for folder in replaceable:
+            shutil.rmtree(folder)
+        for folder in others:  # They have only their checkpoint, which the first pass has moved.
+            shutil.rmtree(folder)
+            shutil.move(tmp_path / folder.name, folder)
         from_the_log, differing = _at_the_end(kept, node, needs_digest=True)
         changed = {table[:2] for table in from_the_log ^ with_states}
         assert not changed, "these tables are stored in another way"
         assert not differing
+
+
+def _states_of(kept: Kept, node: int):
+    """The folders of those that snapshot and log can rebuild, and of the others."""
+    path, replaceable, others = kept.folder / f"node-{node}", [], []
+    with ExitStack() as stack:
+        files = NodeFiles(path, stack)
+        wal = files.open_log() if any(path.glob("state/*/checkpoint")) else None
+        for folder in (path / "state").iterdir():
+            number = int(folder.name)
+            is_needed = wal and wal.group(number).base_index and not files.snapshot(number)
+            (others if is_needed else replaceable).append(folder)
+    return replaceable, others
 
 
 def _at_the_end(
