@@ -251,7 +251,9 @@ class NodeCore:
             clock=self._clock,
             is_new=data.is_new,
         )
-        self._scrubbing = Scrubbing(self.partitions, self._clock, SystemRandom())
+        self._scrubbing = Scrubbing(
+            self.partitions, self._clock, SystemRandom(), handler.reports.has_running_replica
+        )
         self._reports = handler.reports
         self._duties = Duties(self._parts, topology, handler.reports, self._api)
         self._gateway = self._new_gateway(topology)

@@ -353,8 +353,10 @@ class Assembly:
         topology = self._topology
         if self._data.directory.level < CHECKPOINTS:
             return False
-        # A cluster that grows from one node has the plan before it has the replicas.
-        has_grown = len(topology.configurations[partition].voters) > 1
+        # A growing cluster has the plan before the replicas. Two voters are a step of every growth
+        # and replacement, and change nothing.
+        least = 3 if self.groups[partition].snapshots.is_kept else 2
+        has_grown = len(topology.configurations[partition].voters) >= least
         return has_grown and topology.document.can_spare_replica(partition)
 
     def state_bytes(self) -> int:

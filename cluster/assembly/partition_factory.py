@@ -84,5 +84,6 @@ class PartitionMaker:
             transaction_budget=self._transaction_budget,
         )
         if damage is not None:
+            group.members.named_from = 0  # It is stopped, and no new copy.
             partition.retire(f"{DAMAGED} {damage}")
         return partition

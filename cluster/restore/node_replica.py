@@ -98,6 +98,9 @@ class NodeReplica:
                     lack = too_late
             except CorruptState as damage:
                 lack = lack if self._snapshot else f"{own} is damaged: {damage_of(damage)}"
+        folder = state_folder(self.node.path, self.number)
+        if killed_by(folder) and self._snapshot is None:
+            lack = f"the node died while it opened {folder}; to try it, delete `opening` there"
         raise BackupError(lack)
 
     def batches(self, after: int, last: int) -> Iterator[list[Entry]]:
@@ -119,7 +122,7 @@ class NodeReplica:
         with suppress(OSError, ValueError):
             is_synced = has_checkpoint(folder) or (folder / "clean").exists()
             is_trusted = is_synced or (folder / "boot").read_text() == read_boot_id()
-            if is_trusted and (has_checkpoint(folder) or not killed_by(folder)):
+            if is_trusted and not killed_by(folder):
                 (folder / "data.mdb").open("rb").close()
                 return folder / "data.mdb"
         return None

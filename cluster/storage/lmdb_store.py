@@ -242,12 +242,13 @@ class LmdbStore:
     def copy_to(self, descriptor: int) -> None:
         """Writes the last committed state to a file, without free pages; callable in any thread.
 
-        Reads and writes continue meanwhile. Raises OSError, and SyncFailed if the disk has lost
-        writes: then the copy may lack them, and the log must keep them.
+        Reads and writes continue meanwhile. Raises OSError, CorruptState, and SyncFailed if the
+        disk has lost writes: then the copy may lack them, and the log must keep them.
         """
         try:
             self._env.copyfd(descriptor, compact=True)
         except lmdb.Error as error:
+            self.note_damage(error)
             code = errno.ENOSPC if means_full(error, self.path) else errno.EIO
             raise OSError(code, f"copying the state: {error}") from error
         self._sync()

@@ -291,9 +291,8 @@ class Compaction:
             index = wal.group(number).compaction_index(last)
             if index is None or not self._may_work_on(number):
                 continue
-            # A follower that is receiving a snapshot needs the entries after it. But a slow or
-            # stuck one must not make the log grow without limit.
-            needed_from = partition.transfer.needed_from
+            # A slow or stuck reader of a snapshot must not make the log grow without limit.
+            needed_from = self.retention.needed_from(partition)
             if needed_from is not None and index > needed_from and in_use <= 2 * self._guard.bound:
                 continue
             if index > partition.group.applied_index:
@@ -349,11 +348,15 @@ class Compaction:
             self.retention.note_snapshot_use(number)
             logger.info("partition %d: snapshot of entry %d", number, info.last_index)
 
+        def failed(error: Exception) -> None:
+            if isinstance(error, CorruptState) and not partition.broken:
+                partition.retire(f"{DAMAGED} {error}")
+
         # A copy only has what is stored, not the changes in memory.
         partition.store()
         if partition.broken:
             return
-        self._run(partition.snapshots.take, copied, number)
+        self._run(partition.snapshots.take, copied, number, failed)
 
     def _may_work_on(self, number: int) -> bool:
         due = self._clock.monotonic() >= self._not_before.get(number, 0.0)
@@ -427,6 +430,9 @@ class Compaction:
             if self._partitions[number].broken == REBUILDING and not isinstance(error, OSError):
                 del self._installing[number]
                 self._partitions[number].broken = self._damaged[number]
+            elif isinstance(error, CorruptState):
+                del self._installing[number]
+                self._partitions[number].broken = f"{DAMAGED} {error}"
 
         self._run(lambda: self._host.reopen_from_snapshot(number), reopened, number, failed)
 
@@ -437,7 +443,9 @@ class Compaction:
             why = partition.broken
             if why is None or number in self._damaged or not why.startswith(DAMAGED):
                 continue
-            if partition.snapshots.latest is not None or not self._wal.group(number).base_index:
+            # A snapshot that is not kept is a recent copy, so it may well have the damage.
+            snapshots, is_log_whole = partition.snapshots, not self._wal.group(number).base_index
+            if is_log_whole if snapshots.latest is None else snapshots.is_kept:
                 logger.warning("partition %d: rebuilding its state from snapshot and log", number)
                 self._rebuild(number, why)
 

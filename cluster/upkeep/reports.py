@@ -189,6 +189,12 @@ class Reports:
 
     # --- asking ---
 
+    def has_running_replica(self, node_id: NodeId, partition: int) -> bool:
+        report = self.of(node_id)
+        broken, learning = COLUMNS.index("broken"), COLUMNS.index("learning")
+        rows = [] if report is None else report.rows
+        return any(row[0] == partition and not (row[broken] or row[learning]) for row in rows)
+
     def of(self, node_id: NodeId) -> Report | None:
         """The last report of a connected node."""
         return self._reports.get(node_id)

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 SNAPSHOT_S: Final = 60.0
 BACKUP_S: Final = 900.0
 """Both count from the last use."""
+_FRESH_S: Final = 3.0
 
 
 class Retention:
@@ -45,6 +46,17 @@ class Retention:
         if partition.transfer.is_active:
             self._used_at[number] = now
         return now >= self._used_at.setdefault(number, now) + SNAPSHOT_S
+
+    def needed_from(self, partition: Partition) -> int | None:
+        """The last entry of a snapshot that is being sent, or that somebody is about to use. It is
+        useless without the later entries, of which many may have come while it was written."""
+        snapshots, sent = partition.snapshots, partition.transfer.needed_from
+        latest = snapshots.latest
+        if sent is not None or latest is None or snapshots.is_kept:
+            return sent
+        fresh_until = self._used_at.get(partition.partition_id, -_FRESH_S) + _FRESH_S
+        is_fresh = snapshots.is_staged or self._clock.monotonic() < fresh_until
+        return latest.last_index if is_fresh else None
 
     def wants_long_log(self, short_bytes: int, long_bytes: int) -> bool:
         """Whether somebody needs entries that a log of the first size lacks."""

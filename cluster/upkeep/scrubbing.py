@@ -10,10 +10,11 @@ from cluster.state.checksum import unseal
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from random import Random
 
     from cluster.partition.partition import Partition
+    from cluster.raft.types import NodeId
     from cluster.state.store import ReadTransaction, Store
     from cluster.util.clock import Clock
 
@@ -26,12 +27,19 @@ _STEP_ROWS: Final = 4096
 
 class Scrubbing:
     """Call `tick` often. Time and order are random, so that replicas do not stop together, and
-    restarts leave no partition out."""
+    restarts leave no partition out. `works` tells whether a peer's replica is running."""
 
-    def __init__(self, partitions: Mapping[int, Partition], clock: Clock, rng: Random) -> None:
+    def __init__(
+        self,
+        partitions: Mapping[int, Partition],
+        clock: Clock,
+        rng: Random,
+        works: Callable[[NodeId, int], bool],
+    ) -> None:
         self._partitions = partitions
         self._clock = clock
         self._rng = rng
+        self._works = works
         self._pass_at = clock.monotonic() + rng.uniform(FIRST_WITHIN_S / 10, FIRST_WITHIN_S)
         self._step_at = 0.0
         self._left: list[int] = []
@@ -53,8 +61,8 @@ class Scrubbing:
         """Whether rows are left. Damage stops the replica, so the others must be there."""
         if partition is None or partition.snapshots.is_kept:
             return False
-        members = partition.group.members
-        if not members.linked.issuperset(members.peers):
+        peers = partition.group.members.peers
+        if not all(self._works(node, partition.partition_id) for node in peers):
             return True
         return partition.look(partial(self._check, partition.replica.backing, until)) is True
 

@@ -1,5 +1,6 @@
 """A damaged state without a snapshot is replaced by a peer's copy, without an operator."""
 
+import asyncio
 import logging
 import shutil
 
@@ -8,7 +9,7 @@ import pytest
 from cluster.findings.partitions import AWAITS_COPY
 from cluster.state.checksum import unseal
 from cluster.state.store import Table
-from tests.backup.restore_kit import files_of, flip
+from tests.backup.restore_kit import files_of, flip, refusal
 from tests.integration.nodes_here import all_level, check_written, nodes_here, write
 from tests.support.waiting import until
 
@@ -73,8 +74,10 @@ async def test_each_kind_of_damage_is_repaired_after_the_start(nodes, caplog):
     await check_written(nodes, COUNT)
 
 
-async def test_one_kill_during_the_start_costs_no_copy(nodes):
+async def test_one_kill_during_the_start_costs_no_copy(nodes, tmp_path):
     await damage(nodes, lambda folder: (folder / "opening").touch())
+    said = await asyncio.to_thread(refusal, nodes.data_dir(3), "--data-dir", tmp_path / "new")
+    assert "died while it opened" in said
     await nodes.start(3)
     assert nodes.running[3].partitions[0].broken is None
 
@@ -87,6 +90,9 @@ async def test_without_a_majority_of_the_others_its_files_stay(nodes, caplog):
     partitions = nodes.running[3].partitions
     await until(lambda: partitions[0].broken == AWAITS_COPY and partitions[1].group.leader)
     await until(lambda: not nodes.running[1].partitions[0].group.is_leader)
+    reports = nodes.running[1]._reports
+    await until(lambda: reports.has_running_replica(3, 1))
+    assert not reports.has_running_replica(3, 0)
     assert "copying the state" not in caplog.text
     after = files_of(folder)
     assert [name for name in before if before[name] != after[name] and "data" in str(name)] == []

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from cluster.state.errors import CorruptState
 from cluster.storage.files import SyncFailed
 from cluster.upkeep.checkpointing import EVERY_S, WRITTEN_BYTES_MAX
 from cluster.upkeep.retention import BACKUP_S, SNAPSHOT_S
@@ -121,6 +122,36 @@ def test_a_snapshot_is_deleted_a_minute_after_its_last_use(keeper):
     keeper.cluster.clock.advance(SNAPSHOT_S)
     keeper.tick(2)
     assert keeper.snapshots(0).latest is None
+
+
+def test_a_snapshot_outlasts_the_writes_during_its_copy(keeper):
+    keeper.compaction.want_snapshot(0, stored(keeper))
+    keeper.look()
+    keeper.write(3 * BOUND // 2, 0)
+    keeper.tick(10)
+    assert keeper.base(0) <= keeper.snapshots(0).latest.last_index
+    keeper.tick(40)
+    assert keeper.snapshots(0).latest is None, "nobody has used it"
+    assert keeper.log_bytes <= BOUND
+
+
+@pytest.mark.parametrize("job", ["copy", "reopening"])
+def test_damage_that_a_job_meets_is_left_to_a_repair(keeper, job):
+    def damaged():
+        raise CorruptState("a page")
+
+    fill(keeper, 2)
+    keeper.can_rebuild = True
+    if job == "copy":
+        keeper.snapshots(0).take = damaged
+    keeper.compaction.want_snapshot(0, stored(keeper))
+    keeper.tick()
+    if job == "reopening":
+        keeper.reopen_error = CorruptState("a page")
+        keeper.compaction.reinstall(0)
+        keeper.tick(100)
+    assert keeper.node.partitions[0].broken == "CorruptState: a page"
+    assert len(keeper.reopened) == (job == "reopening")
 
 
 @pytest.mark.parametrize("end", ["read", "forgotten", "too slow"])

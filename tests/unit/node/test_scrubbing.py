@@ -14,7 +14,8 @@ from tests.unit.node.compaction_kit import Keeper
 def test_a_pass_finds_any_damaged_row_and_stops_only_its_replica(row):
     keeper = Keeper()
     partitions, clock = keeper.node.partitions, keeper.cluster.clock
-    scrubbing = Scrubbing(partitions, clock, Random(row))
+    running = {2}
+    scrubbing = Scrubbing(partitions, clock, Random(row), lambda node, _: node in running)
 
     def scrub(after_s):
         clock.advance(after_s)
@@ -34,7 +35,7 @@ def test_a_pass_finds_any_damaged_row_and_stops_only_its_replica(row):
     assert not scrub(FIRST_WITHIN_S), "the next pass is not due"
     members = partitions[1].group.members
     members.peers = (2, 3)
-    assert not scrub(PASS_EVERY_S), "the other replicas are away"
-    members.linked |= {2, 3}
+    assert not scrub(PASS_EVERY_S), "another replica has stopped"
+    running.add(3)
     (why,) = scrub(0)
     assert why.startswith(f"CorruptState: table LISTENS, key {keys[row]!r}")
