@@ -6,13 +6,12 @@ from pathlib import Path
 
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
+from cluster.primitives.checking import checked_rows
 from cluster.raft.configuration import FOUNDING, ReplicaId, decode_configuration
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.replay import BATCH_BYTES
 from cluster.restore.states import States, damage_of
-from cluster.state.checksum import unseal
 from cluster.state.errors import CorruptState
-from cluster.state.store import Table
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.records import Entry
 from cluster.storage.trust import killed_by
@@ -131,6 +130,5 @@ class NodeReplica:
 def _check_rows(replica: Replica) -> None:
     """Raises CorruptState, so that another node's copy is taken."""
     with replica.backing.read() as txn:
-        for table in Table:
-            for key, value in txn.scan(table, b""):
-                unseal(table, key, value)
+        for _ in checked_rows(txn):
+            continue

@@ -6,8 +6,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from cluster.state.checksum import unseal
-from cluster.state.store import Table
+from cluster.primitives.checking import checked_rows
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -43,7 +42,7 @@ class Scrubbing:
         self._pass_at = clock.monotonic() + rng.uniform(FIRST_WITHIN_S / 10, FIRST_WITHIN_S)
         self._step_at = 0.0
         self._left: list[int] = []
-        self._table, self._key = 0, b""
+        self._after = 0, b""
 
     def tick(self) -> None:
         now = self._clock.monotonic()
@@ -55,7 +54,7 @@ class Scrubbing:
             self._rng.shuffle(self._left)
         if self._left and not self._go_on(self._partitions.get(self._left[-1]), now + _STEP_S):
             self._left.pop()
-            self._table, self._key = 0, b""
+            self._after = 0, b""
 
     def _go_on(self, partition: Partition | None, until: float) -> bool:
         """Whether rows are left. Damage stops the replica, so the others must be there."""
@@ -67,15 +66,9 @@ class Scrubbing:
         return partition.look(partial(self._check, partition.replica.backing, until)) is True
 
     def _check(self, store: Store, until: float, _applied: ReadTransaction) -> bool:
-        count = 0
         with store.read() as txn:
-            while self._table < len(Table):
-                table = Table(self._table)
-                for key, value in txn.scan(table, self._key):
-                    if count and (count >= _STEP_ROWS or self._clock.monotonic() >= until):
-                        self._key = key
-                        return True
-                    unseal(table, key, value)
-                    count += 1
-                self._table, self._key = self._table + 1, b""
+            for count, place in enumerate(checked_rows(txn, self._after), 1):
+                if count >= _STEP_ROWS or self._clock.monotonic() >= until:
+                    self._after = place
+                    return True
         return False

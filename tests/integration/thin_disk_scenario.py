@@ -1,4 +1,4 @@
-"""A state on a volume that promises more space than there is: it loses writes, and nobody dies.
+"""A state on a volume that promises more space than there is: it loses writes, but no data.
 
 Run it below `unshare --mount`, see `test_thin_disk.py`: python -m ... DIRECTORY
 """
@@ -17,7 +17,6 @@ from cluster.state.store import Table
 from cluster.storage.files import SyncFailed
 from cluster.storage.lmdb_store import LmdbStore
 from flo import FloClient
-from flo._util.system import allow_files
 from tests.integration.kit import eventually
 
 _KEYS = 40
@@ -75,18 +74,22 @@ async def scenario(directory: Path) -> None:
         _run("sync", "-f", str(state))
         cluster.start(1)
         volume.fill()
-        values = {f"key-{number}": os.urandom(_VALUE_BYTES) for number in range(_KEYS)}
+        values = {}
         async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
-            for key, value in values.items():
-                await client.kv.put(key, value)
 
-            async def stored() -> bool:
-                return (state / "0000" / "data.mdb").stat().st_size > _KEYS * _VALUE_BYTES
+            async def write() -> None:
+                for number in range(_KEYS):
+                    value = os.urandom(_VALUE_BYTES)
+                    await client.kv.put(f"key-{number}", value)
+                    values[f"key-{number}"] = value
 
-            await eventually("the state is stored", stored)
-        with pytest.raises(subprocess.CalledProcessError):  # The volume has lost writes.
-            _run("sync", "-f", str(state))
-        assert cluster.processes[1].poll() is None, "the node has noticed nothing"
+            async def has_exited() -> bool:
+                return cluster.processes[1].poll() == 3
+
+            writing = asyncio.create_task(write())
+            await eventually("a checkpoint notices the lost writes", has_exited)
+            writing.cancel()
+        assert values
         cluster.kill(1)
         volume.free()
         _run("umount", str(state))  # Forgets what was only in memory, and that it was lost.
@@ -97,12 +100,11 @@ async def scenario(directory: Path) -> None:
                 found = await client.kv.get(key)
                 assert found is not None, key
                 assert found.value == value, key
-        assert "emptied, to be rebuilt" in (cluster.directory / "node-1.log").read_text()
+        assert "data.mdb could not be synced" in (cluster.directory / "node-1.log").read_text()
 
 
 def copy_after_a_loss(directory: Path) -> None:
-    """A copy notices the loss though it does not sync the state, and others have heard of it."""
-    allow_files()
+    """A copy notices the loss though others have heard of it."""
     (directory / "state").mkdir(parents=True)
     volume = ThinVolume(directory)
     volume.mount(directory / "state")

@@ -8,13 +8,14 @@ import time
 from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, asynccontextmanager
 from hashlib import blake2b
+from itertools import islice
 from pathlib import Path
 
 from cluster.assembly.data import NodeData
 from cluster.config.node import NodeConfig
 from cluster.node import NodeCore
 from cluster.partition.replica import Replica
-from cluster.state.checksum import unseal
+from cluster.primitives.checking import checked_rows
 from cluster.state.store import Table
 from cluster.storage.sealed_files import read_sealed, write_sealed
 from cluster.testing import HeldPorts
@@ -112,10 +113,12 @@ def tables_of(replica: Replica) -> list[tuple[str, str]]:
     """The names of all tables, each with the digest of its rows."""
     found = []
     with replica.view() as (txn, _):
+        places = list(checked_rows(txn))  # The background check must find no damage.
+        for at in range(0, len(places), 7):
+            assert list(islice(checked_rows(txn, places[at]), 1)) == places[at + 1 : at + 2]
         for table in Table:
             digest = blake2b(digest_size=8)
             for row in txn.scan(table, b""):
-                unseal(table, *row)  # The background check expects a checksum in every row.
                 _add(digest, row)
             found.append((table.name, digest.hexdigest()))
     return found

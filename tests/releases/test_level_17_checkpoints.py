@@ -33,7 +33,7 @@ class SmallLogs(Upgraded):
 
     async def cut_power(self, node, release):
         await asyncio.to_thread(self.kill, node)
-        distrust_states(self.data_dir(node))
+        distrust_states(self.directory / f"node-{node}")
         self.old[node] = release
         await asyncio.to_thread(self.start, node)
 

@@ -25,7 +25,8 @@ def test_states_and_logs_lead_to_the_bytes_that_the_release_had(kept: Kept, tmp_
         for folder in others:  # They have only their checkpoint, which the first pass has moved.
             shutil.rmtree(folder)
             shutil.move(tmp_path / folder.name, folder)
-        from_the_log, differing = _at_the_end(kept, node, needs_digest=True)
+        has_handed_over = bool(others) and node == 3
+        from_the_log, differing = _at_the_end(kept, node, needs_digest=not has_handed_over)
         changed = {table[:2] for table in from_the_log ^ with_states}
         assert not changed, "these tables are stored in another way"
         assert not differing

@@ -125,8 +125,10 @@ def test_a_snapshot_is_deleted_a_minute_after_its_last_use(keeper):
 
 
 def test_a_snapshot_outlasts_the_writes_during_its_copy(keeper):
+    keeper.executor.slow = True
     keeper.compaction.want_snapshot(0, stored(keeper))
     keeper.look()
+    keeper.executor.run_next()
     keeper.write(3 * BOUND // 2, 0)
     keeper.tick(10)
     assert keeper.base(0) <= keeper.snapshots(0).latest.last_index

@@ -41,9 +41,12 @@ def freeze(node):
 
 
 def old_readers(node):
-    """Transactions that keep LMDB from reusing pages."""
-    env = node.partition.replica.backing._env
+    """Transactions that keep LMDB from reusing pages, other than those of checkpoints."""
+    store = node.partition.replica.backing
+    env = store._env
     rows = [line.split()[-1] for line in env.readers().splitlines()[1:]]
+    for pin in store.checkpoints._pins:
+        rows.remove(str(pin.id()))
     return sum(each != "-" and int(each) < env.info()["last_txnid"] for each in rows)
 
 

@@ -4,9 +4,13 @@ from random import Random
 
 import pytest
 
+from cluster.primitives.checking import checked_rows
+from cluster.primitives.kv import keyspace
 from cluster.state.checksum import seal
+from cluster.state.errors import CorruptState
 from cluster.state.store import Table
 from cluster.upkeep.scrubbing import FIRST_WITHIN_S, PASS_EVERY_S, STEP_EVERY_S, Scrubbing
+from tests.support.memory_store import MemoryStore
 from tests.unit.node.compaction_kit import Keeper
 
 
@@ -39,3 +43,15 @@ def test_a_pass_finds_any_damaged_row_and_stops_only_its_replica(row):
     running.add(3)
     (why,) = scrub(0)
     assert why.startswith(f"CorruptState: table LISTENS, key {keys[row]!r}")
+
+
+def test_each_piece_of_a_long_key_is_checked():
+    with MemoryStore().write() as txn:
+        keyspace.put(txn, b"ns\0" + b"k" * 1000, keyspace.Record(1, 0, b"value"))
+        assert len(list(checked_rows(txn))) == 2
+        for table in (Table.KV, Table.LONG):
+            for key, value in list(txn.scan(table, b"")):
+                txn.put(table, key, value + b"x")
+                with pytest.raises(CorruptState):
+                    list(checked_rows(txn))
+                txn.put(table, key, value)
