@@ -2,6 +2,7 @@
 
 import shutil
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -23,7 +24,9 @@ from bench.commands.options import (
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.releases import NoSuchProgramError, Program, find_program
 from bench.harness.tables import Tables
+from bench.storage.cgroups import memory_limits, own_cgroup
 from bench.storage.lab import Lab, StoragePlan
+from bench.storage.memory import MEMORY_ROWS
 from bench.storage.nodes import MB
 from bench.storage.rows import ROWS
 from flo import FloError
@@ -34,6 +37,7 @@ _Steps = Mapping[str, Callable[[Lab], Awaitable[None]]]
 _NODES, _PARTITIONS = 3, 8
 _REPLAY_PARTITIONS, _REPLAY_MB = 64, 100
 _MB_MAX = 100_000
+_ROWS = MEMORY_ROWS | ROWS
 
 
 def _mb_option(name: str, default: int, text: str) -> Callable[[_C], _C]:
@@ -45,10 +49,22 @@ def _mb_option(name: str, default: int, text: str) -> Callable[[_C], _C]:
 @_mb_option("--mb", StoragePlan.mb, "MB of values in the state.")
 @click.option(
     "--rows",
-    default="all",
-    callback=chosen(list(ROWS)),
+    callback=lambda ctx, param, text: () if text is None else chosen(list(_ROWS))(ctx, param, text),
     metavar="NAMES",
-    help=f"Some of {', '.join(ROWS)}; or all.",
+    help=f"Some of {', '.join(ROWS)} (the default) and {', '.join(MEMORY_ROWS)} (the default with"
+    " --memory-mb); or all.",
+)
+@click.option(
+    "--memory-mb",
+    type=click.IntRange(200, _MB_MAX),
+    metavar="N",
+    help="Limit the memory of each node, with its page cache, by a new cgroup.",
+)
+@click.option(
+    "--cgroup",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    metavar="DIR",
+    help="The parent of those cgroups; without it the cgroup of this command.",
 )
 @_mb_option("--hot-mb", StoragePlan.hot_mb, "MB that are put to 64 keys.")
 @_mb_option("--away-mb", StoragePlan.away_mb, "MB that are put while a node is down.")
@@ -78,6 +94,8 @@ def storage(
     *,
     mb: int,
     rows: tuple[str, ...],
+    memory_mb: int | None,
+    cgroup: Path | None,
     hot_mb: int,
     away_mb: int,
     seconds: float,
@@ -92,20 +110,26 @@ def storage(
 
     Fills three nodes with values of 4 kB, and prints each figure beside its target.
     """
+    if cgroup is not None and memory_mb is None:
+        raise click.UsageError("--cgroup sets no limit by itself: give --memory-mb too")
+    rows = rows or tuple(ROWS if memory_mb is None else MEMORY_ROWS)
     plan = StoragePlan(mb, hot_mb, away_mb, seconds, rest, repetitions)
     runs: list[tuple[int, StoragePlan, _Steps]] = []
-    if shared := {name: row for name, row in ROWS.items() if name in rows and name != "replay"}:
+    if shared := {name: row for name, row in _ROWS.items() if name in rows and name != "replay"}:
         runs.append((_PARTITIONS, plan, {"fill": Lab.fill, **shared}))
     if "replay" in rows:
         small = replace(plan, mb=min(mb, _REPLAY_MB))
         runs.append((_REPLAY_PARTITIONS, small, {"replay": ROWS["replay"]}))
     tables = Tables(sum(len(steps) for _, _, steps in runs))
-    with told_in_a_sentence(), TemporaryDirectory(prefix="flo-bench-", dir=directory) as scratch:
+    with told_in_a_sentence(), ExitStack() as stack:
+        prefixes = {} if memory_mb is None else _limit_memory(stack, cgroup, memory_mb)
+        scratch = stack.enter_context(TemporaryDirectory(prefix="flo-bench-", dir=directory))
         program = _program(release, Path(scratch))
         try:
             for partitions, own, steps in runs:
                 _check_space(Path(scratch), own.mb)
                 cluster = MeasuredCluster(_NODES, partitions, Path(scratch), settings=setting)
+                cluster.prefixes = prefixes
                 if program is not None:
                     cluster.programs = dict.fromkeys(cluster.client_ports, program)
                 tables.say(f"nodes: {_NODES}, partitions: {partitions}, values: {own.mb:,} MB")
@@ -114,6 +138,17 @@ def storage(
             tables.progress.clear()
             if tables.rows:
                 keep(json, tables.rows)
+
+
+def _limit_memory(stack: ExitStack, parent: Path | None, mb: int) -> dict[int, tuple[str, ...]]:
+    try:
+        limits = memory_limits(parent or own_cgroup(), range(1, _NODES + 1), mb * MB)
+        return stack.enter_context(limits)
+    except OSError as error:
+        raise click.ClickException(
+            f"all rows are skipped, because memory cannot be limited here ({error}): give --cgroup"
+            " with a cgroup that is delegated to you, or leave --memory-mb out"
+        ) from error
 
 
 def _program(release: str | None, scratch: Path) -> Program | None:

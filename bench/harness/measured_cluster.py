@@ -33,6 +33,8 @@ class MeasuredCluster(LocalCluster):
         self._settings = settings
         self.programs: dict[int, Program] = {}
         """What these nodes run from their next start on; the others run the present release."""
+        self.prefixes: dict[int, tuple[str, ...]] = {}
+        """Words before the commands of these nodes."""
         super().__init__(nodes, partitions, parent_dir, keep=keep)
 
     @property
@@ -66,4 +68,4 @@ class MeasuredCluster(LocalCluster):
         return super()._python(node) if program is None else list(program.command)
 
     def _command(self, node: int) -> list[str]:
-        return ["env", *self._settings, *super()._command(node)]
+        return [*self.prefixes.get(node, ()), "env", *self._settings, *super()._command(node)]

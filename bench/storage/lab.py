@@ -39,6 +39,8 @@ class Lab:
         self.tables = tables
         self.all_keys: list[Keys] = []
         self.keys = self.new_keys(b"key", plan.mb * KEYS_PER_MB)
+        self.preferred: dict[int, int] = {}
+        """The leader of each partition when the row began."""
         self._row = ""
 
     def new_keys(self, prefix: bytes, total: int) -> Keys:
@@ -49,6 +51,7 @@ class Lab:
         self._row = row
         self.tables.progress.doing(row)
         await wait_until_settled(self.cluster)
+        self.preferred = await self.cluster.leaders()
 
     async def fill(self) -> None:
         namespace = NAMESPACE.decode()

@@ -27,7 +27,7 @@ def test_a_short_run_has_the_chosen_rows_and_leaves_nothing(tmp_path):
 
 @pytest.mark.parametrize(
     ("options", "remedy"),
-    [("--rows cold", "give some of rest, cpu"), ("--release none", "give the path of")],
+    [("--rows cold", "give some of gets, scan"), ("--release none", "give the path of")],
 )
 def test_a_wrong_option_names_the_remedy(options, remedy):
     ended = CliRunner().invoke(main, ["storage", *options.split()])
