@@ -293,6 +293,7 @@ class Assembly:
 
     def _add(self, number: int) -> Partition:
         partition = self.groups[number] = self._maker.make(number)
+        partition.replica.progress.on_step = self._ticking.keep_alive
         if number != CONTROL:
             self.partitions[number] = partition
         return partition

@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NoReturn, cast
 
+from cluster.partition.progress import CountedReads, CountedWrites, Progress
 from cluster.primitives.redis.rounds import Round
 from cluster.raft.configuration import Configuration, decode_configuration
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
@@ -14,6 +15,7 @@ from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
 from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.lmdb_errors import DISK_ERRORS
+from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND, LEVEL_KIND, NOOP_KIND
 from cluster.util.failure import Failure
 
@@ -117,6 +119,9 @@ class Replica:
         unstored_bytes_max: int = UNSTORED_BYTES_MAX,
         pace: StorePace | None = None,
     ) -> None:
+        # A restore, which has no pace, goes through whole states.
+        read_ahead = store.read_ahead if pace is not None and isinstance(store, LmdbStore) else None
+        self.progress = Progress(read_ahead)
         self._pace = pace
         self._store = store
         self._unstored_bytes_max = unstored_bytes_max
@@ -256,6 +261,7 @@ class Replica:
         if machine.applied_index == self._freeze_at:
             self._finish()
             self._freezing.enter_context(self._store.read())
+            self._freezing.enter_context(self.progress.sequential())
             self._frozen = _digest_steps(self._changes.copy())
         self._usable = True
         return results
@@ -314,7 +320,7 @@ class Replica:
         self._reading.close()
         try:
             with self._store.write() as txn:
-                self._changes.write_to(txn)
+                self._changes.write_to(CountedWrites(txn, self.progress))
         except StoreFull:
             self._changes.move_to(self._begin_read())
             self._usable = True
@@ -356,7 +362,7 @@ class Replica:
     def digest(self) -> str:
         """A digest of the whole state: equal on replicas with the same applied index."""
         self._finish()
-        with self._store.read():
+        with self._store.read(), self.progress.sequential():
             return "".join(_digest_steps(self._changes))
 
     def _finish(self, *, whole: bool = True) -> None:
@@ -404,4 +410,4 @@ class Replica:
     def _begin_read(self) -> ReadTransaction:
         """Opens a read transaction that lasts until the next write to the store."""
         self._reading = ExitStack()
-        return self._reading.enter_context(self._store.read())
+        return CountedReads(self._reading.enter_context(self._store.read()), self.progress)

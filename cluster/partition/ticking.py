@@ -1,18 +1,23 @@
 """Gives ticks to the partitions that are awake, and sends this node's pulses."""
 
+from threading import get_ident
 from typing import TYPE_CHECKING, Final
 
 from cluster.peers.packing import pack_message
-from cluster.raft.messages import PULSE
+from cluster.raft.messages import PROBE, PROBE_REPLY, PULSE
 from cluster.raft.pulses import PULSE_S, Pulses
 
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
     from cluster.partition.turn import Network, Turns
+    from cluster.raft.group import RaftGroup
     from cluster.util.clock import Clock
 
 _SLEEP_S: Final = 1.0
 """A sleeping partition is looked at after so long, as something in its state may have expired."""
+_OVERDUE_S: Final = 0.12
+BUSY_MAX_S: Final = 5.0
+"""A node that has had no tick for so long falls silent, so that others take its partitions."""
 
 
 class Ticking:
@@ -30,6 +35,9 @@ class Ticking:
         self._network = network
         self._clock = clock
         self._ticked_at = self._pulsed_at = self._woke_at = clock.monotonic()
+        self._kept_alive_at = self._pulsed_at
+        self._thread = 0
+        """That of the event loop, from the first pulse on."""
         self._pulse = b""
         self._pulse_of = self._idle_of = -1
         """The count of turns when the pulse was made, and when all partitions were idle. Both hold
@@ -50,9 +58,39 @@ class Ticking:
         now = self._clock.monotonic()
         if now < self._pulsed_at + PULSE_S or not self._pulses.peers:
             return
-        self._pulsed_at = now
+        self._pulsed_at = self._kept_alive_at = now
+        self._thread = get_ident()
         if self._pulse_of != self._turns.count:
             self._pulse, self._pulse_of = self._new_pulse(), self._turns.count
+        self._send_pulse()
+
+    def keep_alive(self) -> None:
+        """Repeats the last pulse if the next is overdue. It changes no replica, so it may be called
+        in the middle of any work."""
+        now = self._clock.monotonic()
+        is_due = self._kept_alive_at + _OVERDUE_S <= now < self._pulsed_at + BUSY_MAX_S
+        if not is_due or get_ident() != self._thread:
+            return
+        self._kept_alive_at = now
+        for partition in self._partitions.values():
+            if partition.serves:
+                self._keep_leader(partition.group)
+        self._send_pulse()
+
+    def _keep_leader(self, group: "RaftGroup") -> None:
+        """A leader steps down unless its probes are answered. So a busy one asks, and a busy
+        follower answers unasked. Round 0 confirms no read."""
+        number = group.config.group_id
+        if group.is_leader:
+            for node in group.members.peers:
+                self._network.send_packed(node, pack_message([PROBE, number, group.term, 0]))
+        elif self._pulses.vouches(group.leader, number, group.term):
+            reply: list[object] = [PROBE_REPLY, number, group.term, 0]
+            if group.config.replica_number:
+                reply.append(group.config.replica_number)
+            self._network.send_packed(group.leader, pack_message(reply))
+
+    def _send_pulse(self) -> None:
         for node in self._pulses.peers:
             self._network.send_packed(node, self._pulse)
         self._network.flush()

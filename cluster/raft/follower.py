@@ -28,6 +28,7 @@ class Follower:
         "resets_after",
         "rests",
         "votes",
+        "was_probed",
     )
 
     def __init__(self, node: NodeId, number: int) -> None:
@@ -42,6 +43,8 @@ class Follower:
         self.heard_at = now
         self.probed_at = now
         """When it last answered a probe, for which it needs no disk."""
+        self.was_probed = False
+        """It has answered one since `probed_at`."""
         self.has_replied = False
         """It has replied since `heard_at`."""
         self.is_content = False

@@ -138,6 +138,8 @@ class Replication:
         for follower in self._followers.values():
             if follower.has_replied or follower.rests:
                 follower.heard_at, follower.has_replied = now, False
+            if follower.was_probed:
+                follower.probed_at, follower.was_probed = now, False
             is_done = follower.is_content and follower.acked == last and follower.applied == last
             follower.rests = may_rest and is_done and pulses.is_alive(follower.node)
         return self._by_majority([follower.heard_at for follower in self._voters])
@@ -145,7 +147,7 @@ class Replication:
     def on_probe_reply(self, peer: NodeId) -> None:
         follower = self._followers.get(peer)
         if follower is not None:
-            follower.probed_at = self._now
+            follower.was_probed = True
 
     @property
     def followed_at(self) -> float:

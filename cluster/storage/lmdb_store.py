@@ -25,6 +25,7 @@ from cluster.storage.files import DiskFailed, SyncFailed, sync_path
 from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
 from cluster.storage.trust import Trust
+from cluster.util.read_ahead import ReadAhead
 from flo._util.system import IS_LINUX
 
 if TYPE_CHECKING:
@@ -184,6 +185,7 @@ class LmdbStore:
         self._trust.prepare(source, begin_anew, moves_source=moves_source)
         self.lacked_boot_id = self._trust.lacked_boot_id
         is_new = not self._file.exists() or not self._file.stat().st_size
+        self.read_ahead = ReadAhead(self._file)
         try:
             self._env = lmdb.open(
                 os.fspath(path),
@@ -246,7 +248,8 @@ class LmdbStore:
         disk has lost writes: then the copy may lack them, and the log must keep them.
         """
         try:
-            self._env.copyfd(descriptor, compact=True)
+            with self.read_ahead.sequential():
+                self._env.copyfd(descriptor, compact=True)
         except lmdb.Error as error:
             self.note_damage(error)
             code = errno.ENOSPC if means_full(error, self.path) else errno.EIO

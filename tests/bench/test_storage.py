@@ -33,3 +33,17 @@ def test_a_wrong_option_names_the_remedy(options, remedy):
     ended = CliRunner().invoke(main, ["storage", *options.split()])
     assert ended.exit_code == 2
     assert remedy in ended.output
+
+
+def test_the_rows_for_little_memory_also_run_without_a_limit(tmp_path):
+    found = figures_of(tmp_path, "--mb 1 --seconds 0.1 --rows gets,scan,overwrites")
+    for row in ("gets", "scan", "overwrites"):
+        assert found[row, "rate"] > 0
+        assert (row, "elections") in found
+
+
+def test_nothing_is_measured_if_memory_cannot_be_limited(tmp_path):
+    ended = CliRunner().invoke(main, ["storage", "--memory-mb", "256", "--cgroup", str(tmp_path)])
+    assert ended.exit_code == 1
+    assert "all rows are skipped" in ended.output
+    assert not list(tmp_path.iterdir())

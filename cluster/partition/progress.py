@@ -1,0 +1,89 @@
+"""Counts the rows that a replica reads from its store or writes to it.
+
+In a state larger than memory, each row may wait for the disk. One entry, query or store cannot be
+split over turns, so the node sends its pulses from within it; see `Ticking.keep_alive`.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, nullcontext
+from typing import Final
+
+from cluster.state.store import ReadTransaction, Table, WriteTransaction
+from cluster.util.read_ahead import ReadAhead
+
+_ROW_BYTES: Final = 4096
+"""A row costs a page, besides its value."""
+_STEP_BYTES: Final = 16 * _ROW_BYTES
+
+
+class Progress:
+    """Tells `read_ahead` and calls `on_step` after every few pages."""
+
+    __slots__ = ("_left", "_read_ahead", "_rows", "on_step")
+
+    def __init__(self, read_ahead: ReadAhead | None) -> None:
+        self._read_ahead = read_ahead
+        self._rows = 0
+        self.on_step: Callable[[], None] | None = None
+        self._left = _STEP_BYTES
+
+    def count(self, value: bytes | None) -> None:
+        self._left -= _ROW_BYTES if value is None else _ROW_BYTES + len(value)
+        self._rows += 1
+        if self._left <= 0:
+            if self._read_ahead is not None:
+                self._read_ahead.note(self._rows, _STEP_BYTES - self._left)
+            self._rows, self._left = 0, _STEP_BYTES
+            if self.on_step is not None:
+                self.on_step()
+
+    def sequential(self) -> AbstractContextManager[None]:
+        """Surrounds a read of all rows."""
+        return nullcontext() if self._read_ahead is None else self._read_ahead.sequential()
+
+    def counted(self, rows: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+        for row in rows:
+            self.count(row[1])
+            yield row
+
+
+class CountedReads(ReadTransaction):
+    __slots__ = ("_progress", "_reads")
+
+    def __init__(self, txn: ReadTransaction, progress: Progress) -> None:
+        self._reads = txn
+        self._progress = progress
+
+    def get(self, table: Table, key: bytes) -> bytes | None:
+        value = self._reads.get(table, key)
+        self._progress.count(value)
+        return value
+
+    def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return self._progress.counted(self._reads.scan(table, start))
+
+    def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return self._progress.counted(self._reads.scan_back(table, start))
+
+
+class CountedWrites(CountedReads):
+    __slots__ = ("_writes",)
+
+    def __init__(self, txn: WriteTransaction, progress: Progress) -> None:
+        super().__init__(txn, progress)
+        self._writes = txn
+
+    def put(self, table: Table, key: bytes, value: bytes) -> None:
+        self._progress.count(value)
+        self._writes.put(table, key, value)
+
+    def insert(self, table: Table, key: bytes, value: bytes) -> None:
+        self._progress.count(value)
+        self._writes.insert(table, key, value)
+
+    def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        self._writes.put_all(table, self._progress.counted(rows))
+
+    def delete(self, table: Table, key: bytes) -> bool:
+        self._progress.count(None)
+        return self._writes.delete(table, key)

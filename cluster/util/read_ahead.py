@@ -1,0 +1,93 @@
+"""Turns the kernel's read-ahead off for states that do not fit in memory. Linux only.
+
+With it, a cold row reads hundreds of kilobytes, which evict pages that are needed. Without it,
+copies, large values and warming the cache are ten times slower. LMDB's own flag is fixed when a
+file is opened, so this advises the kernel about LMDB's map directly.
+"""
+
+import ctypes
+import mmap
+import os
+import time
+from collections.abc import Generator
+from contextlib import contextmanager, suppress
+from functools import lru_cache
+from pathlib import Path
+from threading import Lock
+from typing import Final
+
+_LOOK_EVERY_S: Final = 2
+_LARGE_ROW_BYTES: Final = 32 << 10
+
+
+class ReadAhead:
+    """For one mapped file. The node's other states have the same name, in folders beside its."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self._lock = Lock()
+        self._period = -1
+        self._rows = self._bytes = self._sequential = 0
+        self._is_off = self._harms = False
+
+    def note(self, rows: int, nbytes: int) -> None:
+        """Counts rows that were read or written, and decides anew every few seconds."""
+        self._rows += rows
+        self._bytes += nbytes
+        period = int(time.monotonic() / _LOOK_EVERY_S)
+        if period == self._period:
+            return
+        are_small = self._bytes < self._rows * _LARGE_ROW_BYTES
+        self._period, self._rows, self._bytes = period, 0, 0
+        with suppress(OSError):
+            file = self._file
+            self._harms = are_small and _exceed_memory(file.parent.parent, file.name, period)
+        self._update(0)
+
+    @contextmanager
+    def sequential(self) -> Generator[None]:
+        """Keeps it on while the whole file is read, in any thread."""
+        self._update(1)
+        try:
+            yield
+        finally:
+            self._update(-1)
+
+    def _update(self, sequential: int) -> None:
+        with self._lock, suppress(OSError):
+            self._sequential += sequential
+            is_off = self._harms and not self._sequential
+            if is_off != self._is_off:
+                _advise(self._file, mmap.MADV_RANDOM if is_off else mmap.MADV_NORMAL)
+                self._is_off = is_off
+
+
+def memory_bytes(root: Path = Path("/")) -> int:
+    """The machine's memory, or the lowest limit of this process's cgroups. Raises OSError."""
+    least = os.sysconf("SC_PHYS_PAGES") * mmap.PAGESIZE
+    for line in os.fsdecode((root / "proc/self/cgroup").read_bytes()).splitlines():
+        _, controller, path = line.split(":", 2)
+        if controller in ("", "memory"):
+            name = "memory.limit_in_bytes" if controller else "memory.max"
+            own = Path(path.lstrip("/"))
+            for folder in [own, *own.parents]:
+                with suppress(OSError, ValueError):  # No limit, or one outside this container.
+                    limit = root / "sys/fs/cgroup" / controller / folder / name
+                    least = min(least, int(limit.read_text()))
+    return least
+
+
+@lru_cache(maxsize=8)
+def _exceed_memory(folder: Path, name: str, _period: int) -> bool:
+    """A quarter is left for the process and the log."""
+    nbytes = sum([each.stat().st_size for each in folder.glob(f"*/{name}")])
+    return 4 * nbytes > 3 * memory_bytes()
+
+
+def _advise(file: Path, advice: int) -> None:
+    """The advice changes no content, so it is harmless if the map has just been closed."""
+    ending = b" " + os.fsencode(file.resolve())
+    for line in Path("/proc/self/maps").read_bytes().splitlines():
+        if line.endswith(ending):
+            start, end = [int(each, 16) for each in line.split()[0].split(b"-")]
+            ctypes.CDLL(None).madvise(ctypes.c_void_p(start), ctypes.c_size_t(end - start), advice)
