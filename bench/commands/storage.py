@@ -170,8 +170,7 @@ def _check_space(scratch: Path, mb: int) -> None:
 def _run(lab: Lab, steps: _Steps) -> None:
     async def measure() -> None:
         for name, step in steps.items():
-            await lab.begin(name)
-            await step(lab)
+            await lab.measure(name, step)
 
     # Not `with`, which promises to keep the directory after an error: it may have gigabytes.
     try:

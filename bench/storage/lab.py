@@ -1,6 +1,7 @@
 """A filled cluster, and the table of its figures."""
 
-from collections.abc import Callable, Iterator, Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from bench.harness.cluster_view import wait_until_settled
@@ -47,11 +48,23 @@ class Lab:
         self.all_keys.append(Keys(prefix, total, self.cluster.partitions))
         return self.all_keys[-1]
 
-    async def begin(self, row: str) -> None:
+    async def measure(self, row: str, step: "Callable[[Lab], Awaitable[None]]") -> None:
+        """Raises RuntimeError if a node ends that no row kills."""
+        task = asyncio.create_task(self._measure(row, step))
+        while not task.done():
+            await asyncio.wait([task], timeout=1)
+            for node, process in self.cluster.processes.items():
+                if node != VICTIM and (code := process.poll()) is not None:
+                    remedy = ": give more --memory-mb" if self.cluster.prefixes else ""
+                    raise RuntimeError(f"node {node} has ended with code {code}{remedy}")
+        task.result()
+
+    async def _measure(self, row: str, step: "Callable[[Lab], Awaitable[None]]") -> None:
         self._row = row
         self.tables.progress.doing(row)
         await wait_until_settled(self.cluster)
         self.preferred = await self.cluster.leaders()
+        await step(self)
 
     async def fill(self) -> None:
         namespace = NAMESPACE.decode()

@@ -10,6 +10,7 @@ from threading import Event
 from typing import cast
 
 from bench.harness.cluster_view import ask, replicas_of
+from bench.harness.footprint import resident_of
 from bench.load.frames import NAMESPACE
 from bench.load.window import Sample
 from bench.storage.lab import VALUE_BYTES, VICTIM, Lab
@@ -87,6 +88,8 @@ async def _watched(lab: Lab, nodes: Iterable[int]) -> AsyncGenerator[None]:
         await asyncio.gather(pings, return_exceptions=True)
     after = await asyncio.to_thread(_terms, ports.values())
     own = [number for number, node in lab.preferred.items() if node in ports]
+    pids = [lab.cluster.processes[node].pid for node in ports]
+    lab.note("heap", max(resident_of(pid).anonymous for pid in pids), "MiB")
     lab.note("longest stall", 1000 * max(pings.result()), "ms")
     lab.note("elections", sum(after[number] - before[number] for number in own), most=0)
 
