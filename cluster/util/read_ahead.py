@@ -1,4 +1,4 @@
-"""Turns the kernel's read-ahead off for states that do not fit in memory. Linux only.
+"""Turns the kernel's read-ahead off after a start, and for states that exceed memory. Linux only.
 
 With it, a cold row reads hundreds of kilobytes, which evict pages that are needed. Without it,
 copies, large values and warming the cache are ten times slower. LMDB's own flag is fixed when a
@@ -18,6 +18,10 @@ from typing import Final
 
 _LOOK_EVERY_S: Final = 2
 _LARGE_ROW_BYTES: Final = 32 << 10
+REPLAY_S: Final = 10.0
+"""A replay touches rows all over a cold file, so with read-ahead it would read the whole state."""
+_QUICK_BYTES: Final = 512 << 20
+"""Smaller states are read whole sooner than row by row."""
 
 
 class ReadAhead:
@@ -26,6 +30,7 @@ class ReadAhead:
     def __init__(self, file: Path) -> None:
         self._file = file
         self._lock = Lock()
+        self.opened_at = time.monotonic()
         self._period = -1
         self._rows = self._bytes = self._sequential = 0
         self._is_off = self._harms = False
@@ -41,7 +46,10 @@ class ReadAhead:
         self._period, self._rows, self._bytes = period, 0, 0
         with suppress(OSError):
             file = self._file
-            self._harms = are_small and _exceed_memory(file.parent.parent, file.name, period)
+            state_bytes = _state_bytes(file.parent.parent, file.name, period)
+            is_replay = time.monotonic() < self.opened_at + REPLAY_S
+            is_slow = is_replay and state_bytes > _QUICK_BYTES
+            self._harms = are_small and (is_slow or state_bytes > _cache_bytes(period))
         self._update(0)
 
     @contextmanager
@@ -78,10 +86,14 @@ def memory_bytes(root: Path = Path("/")) -> int:
 
 
 @lru_cache(maxsize=8)
-def _exceed_memory(folder: Path, name: str, _period: int) -> bool:
+def _state_bytes(folder: Path, name: str, _period: int) -> int:
+    return sum([each.stat().st_size for each in folder.glob(f"*/{name}")])
+
+
+@lru_cache(maxsize=1)
+def _cache_bytes(_period: int) -> int:
     """A quarter is left for the process and the log."""
-    nbytes = sum([each.stat().st_size for each in folder.glob(f"*/{name}")])
-    return 4 * nbytes > 3 * memory_bytes()
+    return memory_bytes() * 3 // 4
 
 
 def _advise(file: Path, advice: int) -> None:

@@ -1,7 +1,8 @@
-"""Read-ahead is off for small rows of states that exceed the memory, as the kernel shows it."""
+"""Read-ahead is off for small rows in a replay or beyond the memory, as the kernel shows it."""
 
 import mmap
 import os
+import time
 from contextlib import closing
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from cluster.partition.store_pace import Rest, StorePace
 from cluster.primitives.table import new_machine
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import LmdbStore
-from cluster.util.read_ahead import memory_bytes
+from cluster.util.read_ahead import REPLAY_S, memory_bytes
 from flo._util.system import IS_LINUX
 from tests.unit.node.kit import ManualClock
 
@@ -25,15 +26,25 @@ def is_off(store):
 
 
 @pytest.mark.parametrize(
-    ("share", "value_bytes", "expected"), [(1, 4000, True), (0.5, 4000, False), (1, 99_000, False)]
+    ("share", "value_bytes", "age_s", "expected"),
+    [
+        (1, 4000, REPLAY_S, True),
+        (0.5, 4000, REPLAY_S, False),
+        (1, 99_000, 0, False),
+        (0.5, 4000, 0, True),
+        (0, 4000, 0, False),
+    ],
 )
-def test_it_depends_on_all_states_and_the_size_of_rows(tmp_path, share, value_bytes, expected):
+def test_it_depends_on_all_states_and_the_size_of_rows(
+    tmp_path, share, value_bytes, age_s, expected
+):
     (tmp_path / "other").mkdir()
     with (tmp_path / "other" / "data.mdb").open("wb") as sparse:
         sparse.truncate(int(share * memory_bytes()))
     with closing(LmdbStore(tmp_path / "own", boot_id="boot")) as store:
         with store.write() as txn:
             txn.put(Table.KV, b"key", bytes(value_bytes))
+        store.read_ahead.opened_at = time.monotonic() - age_s
         replica = Replica(store, new_machine(), pace=StorePace(1 << 20, ManualClock(), Rest()))
         with closing(replica), replica.view() as (txn, _):
             for _ in range(20):
