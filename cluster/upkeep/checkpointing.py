@@ -18,7 +18,7 @@ logger = logging.getLogger("flo.snapshot")
 
 EVERY_S: Final = 10.0
 """Limits what a start has to apply again."""
-WRITTEN_BYTES_MAX: Final = 64 << 20
+WRITTEN_BYTES_MAX: Final = 32 << 20
 """Shared by all states. Replaced pages are reused only after a checkpoint, so files grow by it."""
 _WRITTEN_BYTES_LEAST: Final = 2 << 20
 _LOOK_EVERY_S: Final = 0.1
