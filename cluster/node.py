@@ -168,11 +168,6 @@ class NodeCore:
 
     def _assemble(self) -> None:
         config, data = self.config, self._data
-        self._executors = (
-            ThreadPoolExecutor(max_workers=2, thread_name_prefix="flo-disk"),
-            ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-snapshot"),
-            ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-checkpoint"),
-        )
         topology = Topology(config, data.directory.founding, data.directory.document)
         handler = NodePeerHandler(
             data.directory,
@@ -196,7 +191,29 @@ class NodeCore:
             news=handler.news.tell,
             identity=identity,
         )
-        devices = Devices(
+        try:
+            self._parts = Assembly(
+                config,
+                topology,
+                data,
+                self._new_devices(),
+                handler,
+                on_failure=self._fail,
+                keyring=data.keyring,
+                control=data,
+            )
+        except InvariantBrokenError as error:
+            raise StartError(f"the data in {config.data_dir} cannot be used: {error}") from error
+        self._follow_members(topology, handler)
+        self._watch(topology, handler)
+
+    def _new_devices(self) -> Devices:
+        self._executors = (
+            ThreadPoolExecutor(max_workers=2, thread_name_prefix="flo-disk"),
+            ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-snapshot"),
+            ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-checkpoint"),
+        )
+        return Devices(
             self._clock,
             SystemRandom(),
             self._network,
@@ -207,21 +224,6 @@ class NodeCore:
             self._loop.call_later,
             self._executors[2],
         )
-        try:
-            self._parts = Assembly(
-                config,
-                topology,
-                data,
-                devices,
-                handler,
-                on_failure=self._fail,
-                keyring=data.keyring,
-                control=data,
-            )
-        except InvariantBrokenError as error:
-            raise StartError(f"the data in {config.data_dir} cannot be used: {error}") from error
-        self._follow_members(topology, handler)
-        self._watch(topology, handler)
 
     def _follow_members(self, topology: Topology, handler: NodePeerHandler) -> None:
         def follow() -> None:

@@ -151,27 +151,7 @@ class Assembly:
             executor=devices.executor,
             timing=self.timing,
         )
-        self.checkpointing = Checkpointing(
-            self.groups,
-            data.checkpoints_of,
-            clock=clock,
-            executor=devices.checkpoint_executor or devices.snapshot_executor,
-            call_soon_threadsafe=devices.call_soon_threadsafe,
-            on_failure=self._on_failure,
-        )
-        self.compaction = Compaction(
-            wal=data.wal,
-            partitions=self.groups,
-            host=self,
-            checkpointing=self.checkpointing,
-            clock=clock,
-            executor=devices.snapshot_executor,
-            call_soon_threadsafe=devices.call_soon_threadsafe,
-            request_turn=self.request_turn,
-            on_failure=self._on_failure,
-            log_bytes_max=config.limits.log_bytes_max,
-            free_bytes=partial(free_bytes, config.data_dir),
-        )
+        self._assemble_upkeep()
         self._ticking = Ticking(
             self.groups, self._handler.pulses, self.turns, devices.network, clock
         )
@@ -198,6 +178,30 @@ class Assembly:
             clock,
             self.request_turn,
             timing=self.timing,
+        )
+
+    def _assemble_upkeep(self) -> None:
+        config, data, devices, clock = self._config, self._data, self._devices, self._clock
+        self.checkpointing = Checkpointing(
+            self.groups,
+            data.checkpoints_of,
+            clock=clock,
+            executor=devices.checkpoint_executor or devices.snapshot_executor,
+            call_soon_threadsafe=devices.call_soon_threadsafe,
+            on_failure=self._on_failure,
+        )
+        self.compaction = Compaction(
+            wal=data.wal,
+            partitions=self.groups,
+            host=self,
+            checkpointing=self.checkpointing,
+            clock=clock,
+            executor=devices.snapshot_executor,
+            call_soon_threadsafe=devices.call_soon_threadsafe,
+            request_turn=self.request_turn,
+            on_failure=self._on_failure,
+            log_bytes_max=config.limits.log_bytes_max,
+            free_bytes=partial(free_bytes, config.data_dir),
         )
 
     def _serve(self) -> Admission:

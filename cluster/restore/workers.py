@@ -20,6 +20,10 @@ from flo._util.system import die_with_parent
 
 _T = TypeVar("_T")
 _PROGRESS, _RESULT, _ERROR = range(3)
+_LAUNCH = (
+    "import runpy, sys; sys.path[:] = sys.argv[2:];"
+    " runpy.run_module(sys.argv[1], run_name='__main__')"
+)
 _DEFAULT_MAX = 8
 _BYTES_LEAST = 16 << 20
 """With a smaller share of the states, starting a process takes about as long as it saves."""
@@ -66,10 +70,9 @@ def _start(stack: ExitStack) -> "tuple[Connection, subprocess.Popen[bytes]]":
         stack.enter_context(ours)
         with theirs:
             process = subprocess.Popen(
-                (sys.executable, "-P", "-m", __name__),
+                (sys.executable, "-P", "-c", _LAUNCH, __name__, *sys.path),
                 stdin=theirs.fileno(),
                 stdout=subprocess.DEVNULL,
-                env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)},
             )
         stack.callback(process.wait)
         stack.callback(process.kill)

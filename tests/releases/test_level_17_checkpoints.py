@@ -9,8 +9,7 @@ from cluster.levels import MEMBERS, NEWEST
 from flo import FloClient
 from tests.integration.kit import check_replicas_agree
 from tests.releases.record import SMALL_LOG
-from tests.releases.test_rolling import loaded
-from tests.releases.upgraded import Upgraded
+from tests.releases.upgraded import Upgraded, loaded
 from tests.support.old_release import PRESENT
 from tests.support.waiting import until
 

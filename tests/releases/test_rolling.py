@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from contextlib import asynccontextmanager
 
 import pytest
 
@@ -10,27 +9,14 @@ from bench.harness.cluster_view import ask
 from cluster.levels import MEMBERS, NEWEST, PULSES, release_of
 from flo import FloClient
 from flo.wire.messages.core import ClusterStatusRequest
-from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
+from tests.integration.kit import check_replicas_agree, eventually
 from tests.releases.kept import HERE, Kept
-from tests.releases.upgraded import Upgraded
+from tests.releases.upgraded import Upgraded, loaded
 from tests.support.old_release import PRESENT
 
 
 def of(release, folder):
     return Upgraded(dict.fromkeys((1, 2, 3), release), folder, partitions=4)
-
-
-@asynccontextmanager
-async def loaded(cluster):
-    """No request of the traffic may fail, and none may be lost."""
-    traffic = Traffic(cluster.endpoints, clients=2)
-    traffic.account = cluster.account
-    async with traffic:
-        await traffic.more(100)
-        yield traffic
-        await traffic.more(100)
-    assert not traffic.account.refused
-    await check_account(cluster, traffic.account)
 
 
 async def has_caught_up(cluster, node):

@@ -3,10 +3,11 @@
 import asyncio
 import json
 import shutil
+from contextlib import asynccontextmanager
 from functools import partial
 
 from flo import FloClient
-from tests.integration.kit import Account, eventually
+from tests.integration.kit import Account, Traffic, check_account, eventually
 from tests.support.old_release import PRESENT, MixedCluster
 
 
@@ -92,3 +93,16 @@ class Upgraded(MixedCluster):
             return words in self.log(node)
 
         await eventually(f"node {node} logs {words!r}", is_there)
+
+
+@asynccontextmanager
+async def loaded(cluster):
+    """No request of the traffic may fail, and none may be lost."""
+    traffic = Traffic(cluster.endpoints, clients=2)
+    traffic.account = cluster.account
+    async with traffic:
+        await traffic.more(100)
+        yield traffic
+        await traffic.more(100)
+    assert not traffic.account.refused
+    await check_account(cluster, traffic.account)

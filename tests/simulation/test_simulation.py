@@ -17,7 +17,7 @@ from tests.simulation.run import Run
 from tests.simulation.shrink import run_of
 from tests.simulation.txn_clients import PAIR
 
-LOOKED_AT = 36
+LOOKED_AT = 40
 """The first seeds of each size: what happens in them is counted, too."""
 FIXED_SEEDS = 100
 """Per size, with those; a run takes half a second."""

@@ -9,7 +9,7 @@ import resource
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import lmdb
 import pytest
@@ -21,6 +21,7 @@ from cluster.state.store import Table
 from cluster.storage.files import DiskFailed, SyncFailed
 from cluster.storage.lmdb_store import LmdbStore
 from flo._util.system import read_boot_id
+from tests.support.failing_sync import FailingSync
 from tests.support.processes import child_environment
 from tests.support.systems import linux_only
 from tests.unit.state.helpers import START_MS, Bench, commands_entry, put
@@ -351,23 +352,6 @@ class TestFailingDisk:
         assert not (path / "room.tmp").exists()
         store.close()
         assert value_after(path, BOOT) is None
-
-
-class FailingSync:
-    """An environment whose first sync fails."""
-
-    def __init__(self, env: Any) -> None:
-        self._env = env
-        self._failed = False
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._env, name)
-
-    def sync(self, force: bool) -> None:
-        if not self._failed:
-            self._failed = True
-            raise lmdb.Error("mdb_env_sync: Input/output error")
-        self._env.sync(force)
 
 
 def fails_once(path: Path) -> Callable[[int], None]:

@@ -11,8 +11,8 @@ from cluster.state.errors import CorruptState
 from cluster.state.store import Table
 from cluster.storage.files import SyncFailed
 from cluster.storage.lmdb_store import LmdbStore
+from tests.support.failing_sync import FailingSync
 from tests.support.torn_states import Trial
-from tests.unit.state.test_lmdb_store import FailingSync
 
 
 def write(store, value, commits=1):
