@@ -343,7 +343,7 @@ class NodeData:
             logger.error("%s. Snapshot and log have the same data, if they are intact", damage)
             self._forget_store(number)
             if has_checkpoint(folder):
-                self._begin_anew(number)  # If this raises, the checkpoint must stay.
+                self._check_rebuild(number, damage)
             distrust(folder)
             replica = self._open_store(number, None)
         snapshots = self.snapshots[number]
@@ -369,6 +369,15 @@ class NodeData:
         replica.abandon()
         self._forget_store(number)
         return self._open_store(number, source)
+
+    def _check_rebuild(self, number: int, damage: CorruptState) -> None:
+        """Raises SnapshotDamaged unless snapshot and log can replace a state with a checkpoint."""
+        try:
+            self._begin_anew(number)
+        except SnapshotDamaged as missing:
+            if self.snapshots[number].latest is None:
+                raise SnapshotDamaged(str(damage)) from missing
+            raise
 
     def _suspect(self, number: int, folder: Path) -> None:
         """Distrusts a state that was damaged, or whose opening ended the node, unless it is the

@@ -7,10 +7,11 @@ stay until the snapshot is complete, synced and verified.
 from __future__ import annotations
 
 import logging
+import re
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from cluster.findings.partitions import AWAITS_COPY
+from cluster.findings.partitions import AWAITS_COPY, awaits_copy
 from cluster.storage.snapshots import SnapshotInfo
 from cluster.upkeep.compaction import DAMAGED
 from flo.wire.messages.backup import SnapshotRead, SnapshotTake
@@ -37,6 +38,7 @@ _RETRY_S: Final = 1.0
 _BACKOFF_MAX_S: Final = 300.0
 _PIECES_IN_FLIGHT: Final = 8
 _REFUSALS_MAX: Final = 3
+_BY_HAND: Final = re.compile(r"; remove this replica's state( to rebuild it)?")
 
 
 class _Download:
@@ -100,7 +102,7 @@ class _Download:
 
     def _answered(self, then: Callable[[Any], None], outcome: Outcome) -> None:
         self._in_flight -= 1
-        if self.problem or self.partition.broken != AWAITS_COPY:
+        if self.problem or not awaits_copy(self.partition.broken):
             return
         if not isinstance(outcome, Refusal):
             try:
@@ -148,8 +150,8 @@ class Repairs:
             why = partition.broken
             if why is not None and why.startswith(DAMAGED) and self._is_replaceable(number):
                 logger.warning("partition %d: %s", number, AWAITS_COPY)
-                partition.broken = why = AWAITS_COPY
-            if why == AWAITS_COPY and self._download is None:
+                partition.broken = why = f"{AWAITS_COPY}. {_BY_HAND.sub('', why)}"
+            if awaits_copy(why) and self._download is None:
                 self._begin(number, partition)
         if self._download is not None:
             self._go_on(self._download)
@@ -178,7 +180,7 @@ class Repairs:
 
     def _go_on(self, download: _Download) -> None:
         number, incoming = download.partition.partition_id, download.incoming
-        if download.partition.broken != AWAITS_COPY:  # It was deleted.
+        if not awaits_copy(download.partition.broken):  # It was deleted.
             self.stop()
         elif download.problem:
             logger.error(

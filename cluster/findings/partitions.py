@@ -8,6 +8,11 @@ from cluster.findings.rows import RESTORE, Trouble, dropping, listed, span
 from cluster.util.failure import entry_in
 
 AWAITS_COPY = "its state is damaged; it gets a copy from the other replicas if they have a majority"
+"""Begins the reason of a replica that has stopped; the damage follows."""
+
+
+def awaits_copy(reason: str | None) -> bool:
+    return reason is not None and reason.startswith(AWAITS_COPY)
 
 
 def no_leader(partition: Partition) -> Iterable[Trouble]:
@@ -93,11 +98,11 @@ def stopped(partition: Partition) -> Iterable[Trouble]:
 
 
 def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
-    if reason == AWAITS_COPY:
-        if has_majority:
-            return f"keep all other nodes running, and check the disk of node {node}"
-        return f"restart these nodes; if that does not help, {_way_out(1)}"
     entry = entry_in(reason)
+    if awaits_copy(reason) and has_majority:
+        return f"keep all other nodes running, and check the disk of node {node}"
+    if awaits_copy(reason) and entry is None:
+        return f"restart these nodes; if that does not help, {_way_out(1)}"
     in_log = f"the log of node {node} names the file, and the commands that help"
     is_damage = reason.startswith("CorruptState:")
     if entry is None or (is_damage and has_majority):

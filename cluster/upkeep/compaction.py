@@ -15,7 +15,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, TypeVar
 
-from cluster.findings.partitions import AWAITS_COPY
+from cluster.findings.partitions import AWAITS_COPY, awaits_copy
 from cluster.state.errors import CorruptState
 from cluster.storage.records import HardState
 from cluster.storage.sealed_files import DataDirectoryError
@@ -366,7 +366,7 @@ class Compaction:
 
     def _publish_received(self, number: int, incoming: Incoming) -> None:
         partition = self._partitions[number]
-        if partition.broken == AWAITS_COPY:
+        if awaits_copy(partition.broken):
             self._publish_repair(number, incoming)
             return
         if incoming.info.last_index <= partition.group.commit_index:

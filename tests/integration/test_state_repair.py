@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from cluster.findings.partitions import AWAITS_COPY
+from cluster.findings.partitions import awaits_copy
 from cluster.state.checksum import unseal
 from cluster.state.store import Table
 from tests.backup.restore_kit import files_of, flip, refusal
@@ -88,8 +88,9 @@ async def test_without_a_majority_of_the_others_its_files_stay(nodes, caplog):
     await nodes.stop(2)
     await nodes.start(3)
     partitions = nodes.running[3].partitions
-    await until(lambda: partitions[0].broken == AWAITS_COPY and partitions[1].group.leader)
+    await until(lambda: awaits_copy(partitions[0].broken) and partitions[1].group.leader)
     await until(lambda: not nodes.running[1].partitions[0].group.is_leader)
+    assert "the file ends after 20000" in partitions[0].broken
     reports = nodes.running[1]._reports
     await until(lambda: reports.has_running_replica(3, 1))
     assert not reports.has_running_replica(3, 0)
