@@ -134,6 +134,8 @@ class Replica:
             read_configuration(txn)  # Damage that is found now makes a start rebuild the state.
         self.stored_index = machine.applied_index
         """The last entry whose changes are in the store."""
+        self.uncheckpointed_bytes = 0
+        """Size of the changes that were stored since the last checkpoint began."""
         self._flushed_index = self._finished_index = machine.applied_index
         self._reading = ExitStack()
         self._changes = Overlay(self._begin_read())
@@ -328,6 +330,7 @@ class Replica:
         except Exception as error:
             self._fail_to_store(error)
         self.stored_index = self._machine.applied_index
+        self.uncheckpointed_bytes += nbytes
         self._changes.begin_anew(self._begin_read())
         if pace is not None:
             pace.stored(nbytes)

@@ -98,7 +98,10 @@ class Checkpointing:
         if checkpoints is None:
             return False
         share = max(_WRITTEN_BYTES_LEAST, WRITTEN_BYTES_MAX // len(self._partitions))
-        needs_pages = checkpoints.written_bytes >= share or self._partitions[number].disk_full
+        partition = self._partitions[number]
+        # The estimate is 0 while a file that was opened with free pages does not grow.
+        written = max(checkpoints.written_bytes, partition.replica.uncheckpointed_bytes)
+        needs_pages = written >= share or partition.disk_full
         is_old = number not in self._begun_at or now >= self._begun_at[number] + EVERY_S
         return needs_pages or is_old or not checkpoints.index
 
@@ -112,11 +115,13 @@ class Checkpointing:
                 self._begin(number, checkpoints)
 
     def _begin(self, number: int, checkpoints: Checkpoints) -> None:
+        replica = self._partitions[number].replica
         try:
-            write = checkpoints.begin(self._partitions[number].replica.stored_index)
+            write = checkpoints.begin(replica.stored_index)
         except OSError as error:
             self._failed(number, error)
             return
+        replica.uncheckpointed_bytes = 0
         self._writing, self._begun_at[number] = number, self._clock.monotonic()
 
         def wake(job: Future[None]) -> None:

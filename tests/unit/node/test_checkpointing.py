@@ -51,6 +51,9 @@ def test_a_checkpoint_is_due_by_time_or_by_written_pages(keeper):
     assert stored(keeper) == checkpoints.index
     checkpoints.written_bytes = WRITTEN_BYTES_MAX // 2
     assert stored(keeper) == checkpoints.index
+    keeper.node.partitions[0].replica.uncheckpointed_bytes = WRITTEN_BYTES_MAX // 2 - 8192
+    assert stored(keeper) == checkpoints.index
+    assert stored(keeper) > checkpoints.index
 
 
 def test_the_log_waits_for_a_slow_checkpoint(keeper):
