@@ -1,7 +1,9 @@
 """Watches a restarted node until it has caught up with the others."""
 
 import asyncio
+import os
 import time
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -82,8 +84,15 @@ class _Watch:
             for row in rows
         )
 
-    def result(self, *, ready_s: float, level_s: float, before: set[Path]) -> Comeback:
+    def result(
+        self, *, ready_s: float, level_s: float, before: set[Path], kept: set[str]
+    ) -> Comeback:
+        """`kept`: the folders of the states whose files were not replaced."""
         got = (self._own - before) & self._sent
+        # Where states have checkpoints, a received snapshot is renamed to the state at once.
+        checkpoints = self._cluster.data_dir(self._node).glob("state/*/checkpoint")
+        replaced = {path.parent.name for path in checkpoints} - kept
+        got |= {path for path in self._sent if path.parent.name in replaced}
         return Comeback(
             ready_s=ready_s,
             level_s=level_s,
@@ -98,6 +107,15 @@ class _Watch:
 
 async def start_and_watch(cluster: MeasuredCluster, node: int) -> Comeback:
     """Starts a stopped node; returns when it has caught up. RuntimeError after a timeout."""
+    with ExitStack() as stack:
+        states = {
+            path.parent.name: stack.enter_context(path.open("rb")).fileno()
+            for path in cluster.data_dir(node).glob("state/*/data.mdb")
+        }
+        return await _watch(cluster, node, states)
+
+
+async def _watch(cluster: MeasuredCluster, node: int, states: dict[str, int]) -> Comeback:
     before = snapshots_in(cluster.data_dir(node))
     held = await asyncio.to_thread(_partitions_of, cluster, node)
     begun = time.perf_counter()
@@ -111,7 +129,8 @@ async def start_and_watch(cluster: MeasuredCluster, node: int) -> Comeback:
         if await asyncio.to_thread(watch.is_level, committed):
             level_s = time.perf_counter() - begun
             await asyncio.to_thread(watch.look)
-            return watch.result(ready_s=ready_s, level_s=level_s, before=before)
+            kept = {name for name, file in states.items() if os.fstat(file).st_nlink}
+            return watch.result(ready_s=ready_s, level_s=level_s, before=before, kept=kept)
     raise RuntimeError(f"node {node} is not level with the others after {_GIVE_UP_S:g} s")
 
 
