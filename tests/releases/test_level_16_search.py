@@ -3,7 +3,7 @@
 import asyncio
 from datetime import UTC, datetime, timedelta
 
-from cluster.levels import ORIGINS
+from cluster.levels import NEWEST
 from flo import App, BulkResult, FloClient, current_run
 from tests.integration.functions.kit import PATIENCE_S, error_of
 from tests.releases.upgraded import Upgraded
@@ -60,7 +60,7 @@ async def test_filters_work_at_each_stage_of_an_upgrade(release_0_12, tmp_path):
             for number in range(2):
                 await check(client.with_namespace(f"mixed-{number}"), "mixed", is_kept=False)
             await cluster.restart(2, PRESENT)
-            await cluster.reach(ORIGINS)
+            await cluster.reach(NEWEST)
             await check(client, "new", is_kept=True)
             (old,) = await client.runs.list(key="old")
             assert (old.key, old.state) == ("old", "cancelled")
