@@ -361,7 +361,7 @@ class NodeCore:
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.
                 self.router.secrets.wrap_retired()
         if not self._parts.lull.spares_tick:
-            self._advice.tell_broken(self._parts.groups)
+            self._advice.tell_broken(self._parts.groups, self._parts.is_replaceable)
         self._scrubbing.tick()
         self._chronicle.tick()
         self._addresses.tick()

@@ -103,11 +103,18 @@ class RepairAdvice:
             return command + "".join([f" {name} {n}" for name, n in options if name not in words])
         return command if "--id" in words else f"{command} --id {config.node_id}"
 
-    def tell_broken(self, partitions: "Mapping[int, BreakablePartition]") -> None:
-        """Logs the advice once for each replica that stopped because of damage."""
+    def tell_broken(
+        self,
+        partitions: "Mapping[int, BreakablePartition]",
+        is_replaceable: "Callable[[int], bool] | None" = None,
+    ) -> None:
+        """Logs the advice once for each replica that stopped because of damage, unless a peer's
+        copy will replace its state."""
         for number, partition in partitions.items():
             if partition.broken and partition not in self._told:
-                self._tell(number, partition)
+                is_of_state = partition.broken.startswith(CorruptState.__name__)
+                if not (is_of_state and is_replaceable is not None and is_replaceable(number)):
+                    self._tell(number, partition)
 
     def _tell(self, number: int, partition: BreakablePartition) -> None:
         kind = (partition.broken or "").partition(":")[0]

@@ -102,11 +102,14 @@ async def test_without_a_majority_of_the_others_its_files_stay(nodes, caplog):
     await check_written(nodes, COUNT)
 
 
-async def test_damage_is_repaired_while_the_node_runs_and_again(nodes):
+async def test_damage_is_repaired_while_the_node_runs_and_again(nodes, caplog):
     for _ in range(2):
         partition = nodes.running[3].partitions[0]
         partition.look(lambda _: unseal(Table.KV, b"key", b"damaged"))
         assert partition.broken
+        parts = nodes.running[3]._parts
+        nodes.running[3]._advice.tell_broken(parts.groups, parts.is_replaceable)
+        assert "  mv " not in caplog.text
         await write(nodes, 50, tag="meanwhile")
         await is_repaired(nodes)
     await check_written(nodes, COUNT)
