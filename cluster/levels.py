@@ -94,6 +94,11 @@ LEVELS: tuple[Level, ...] = (
         "The log is compacted up to a state's checkpoint, without a snapshot; partitions can be"
         " frozen.",
     ),
+    Level(
+        18,
+        "0.16.0",
+        "A node can belong to a machine.",
+    ),
 )
 """All levels that this program knows, in order."""
 
@@ -138,6 +143,9 @@ CHECKPOINTS: Final = 17
 
 FREEZES: Final = 17
 """From this level on a partition can be frozen, and then refuses writes."""
+
+MACHINES: Final = 18
+"""From this level on a node's record names its machine, and plans keep replicas apart by it."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
