@@ -11,6 +11,7 @@ from cluster.util.addresses import (
     Address,
     AddressError,
     Member,
+    check_machine,
     check_zone,
     is_every_interface,
     newcomer_host,
@@ -21,6 +22,7 @@ from cluster.util.addresses import (
 
 PEER_PORT_DISTANCE: Final = 500
 JOIN_ADDRESSES_MAX: Final = 64
+MEMBER_COUNT_MAX: Final = 32
 
 
 class Place(NamedTuple):
@@ -90,6 +92,22 @@ def zone_of(given: str) -> str:
     except AddressError as error:
         raise ConfigError(str(error), "zone") from error
     return given
+
+
+def check_member(machine: str, member: int, member_count: int) -> None:
+    """Raises ConfigError."""
+    try:
+        check_machine(machine)
+    except AddressError as error:
+        raise ConfigError(str(error), "machine") from error
+    if not 1 <= member_count <= MEMBER_COUNT_MAX:
+        message = f"member_count must be 1 to {MEMBER_COUNT_MAX}, not {member_count}"
+        raise ConfigError(message, "member_count")
+    if not 0 <= member < MEMBER_COUNT_MAX:
+        raise ConfigError(f"member must be 0 to {MEMBER_COUNT_MAX - 1}, not {member}", "member")
+    if not machine and (member or member_count > 1):
+        message = "several members need a machine: give all of them the same name"
+        raise ConfigError(message, "machine")
 
 
 def _members(given: tuple[Member, ...] | str) -> tuple[Member, ...]:

@@ -10,7 +10,7 @@ from cluster.config.http import HttpConfig
 from cluster.config.limits import Limits as Limits
 from cluster.config.limits import check_whole
 from cluster.config.membership import PEER_PORT_DISTANCE as PEER_PORT_DISTANCE
-from cluster.config.membership import address_of, optional_address, place_of, zone_of
+from cluster.config.membership import address_of, check_member, optional_address, place_of, zone_of
 from cluster.errors import ConfigError as ConfigError
 from cluster.gate.grants import TrustedNetwork
 from cluster.peers.secret import checked_key
@@ -52,6 +52,10 @@ class NodeConfig:
     join: peer addresses of nodes of a running cluster, "a:9500,b:9500": a node with an empty
         `data_dir` joins it. From then on the directory tells id, partitions and replication.
     zone: the place of this node, such as a rack; replicas are kept in different zones.
+    machine: a name that the members of one `flo node --processes` share, and no other node. No
+        two replicas of a partition are planned on one machine. Empty: a machine of its own.
+    member: the number of this node on its machine. All but 0 need `join` with another member.
+    member_count: how many members the machine runs. They share the budgets in `limits`.
     partition_count: fixed when the cluster is bootstrapped. If omitted, an existing `data_dir`
         tells it, and likewise `replication`.
     replication: replicas of each partition; 3, or the number of nodes if less.
@@ -118,6 +122,9 @@ class NodeConfig:
     join: tuple[Address, ...]
     zone: str
     dialect_listen: tuple[DialectListener, ...]
+    machine: str
+    member: int
+    member_count: int
     _given: tuple[int | None, int | None] = field(init=False, repr=False, compare=False)
     """`partition_count` and `replication`; None for one that was left out."""
 
@@ -153,6 +160,9 @@ class NodeConfig:
         join: Iterable[Address | str] | str = (),
         zone: str = "",
         dialect_listen: Iterable[str | DialectListener] | str = (),
+        machine: str = "",
+        member: int = 0,
+        member_count: int = 1,
     ) -> None:
         listen = address_of("listen", listen)
         place = place_of(node_id, listen, peer_listen, members, join)
@@ -182,14 +192,17 @@ class NodeConfig:
             "wal": wal or WalConfig(),
             "http": http or HttpConfig(),
         }
-        self._set_and_check(values)
+        on_machine = {"machine": machine, "member": member, "member_count": member_count}
+        self._set_and_check(values | on_machine)
 
     def _set_and_check(self, values: dict[str, object]) -> None:
         for name, value in values.items():
             object.__setattr__(self, name, value)
         for name in ("node_id", "partition_count", "replication", "request_timeout_ms"):
             check_whole(name, getattr(self, name))
-        check_whole("election_timeout_ms", self.election_timeout_ms)
+        for name in ("election_timeout_ms", "member", "member_count"):
+            check_whole(name, getattr(self, name))
+        check_member(self.machine, self.member, self.member_count)
         self._check_founding()
         self._check_times()
         check_access(self.access, is_open=self.is_open, secret=self.secret)
@@ -250,6 +263,9 @@ class NodeConfig:
                 "node_id",
                 "members",
             )
+        if self.member and not self.join:
+            message = f"member {self.member} needs join: give it the peer address of member 0"
+            raise ConfigError(message, "member", "join")
         if not 1 <= self.partition_count <= PARTITIONS_MAX:
             raise ConfigError(
                 f"partitions must be 1 to {PARTITIONS_MAX}, not {self.partition_count}",

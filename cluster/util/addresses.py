@@ -9,6 +9,7 @@ EVERY_INTERFACE = ("", "0.0.0.0", "::", "*")
 _HOST_LENGTH_MAX = 253
 _LABEL_LENGTH_MAX = 63
 _ZONE_LENGTH_MAX = 64
+MACHINE_LENGTH_MAX = 300
 _LISTED_MAX = 9
 
 
@@ -221,6 +222,16 @@ def _check_host(host: str, whole: str) -> None:
     too_long = len(host) > _HOST_LENGTH_MAX or any(len(x) > _LABEL_LENGTH_MAX for x in labels)
     if too_long or (not all(labels) and ":" not in host):
         raise AddressError(f"address {whole!r} has a host that is no valid host name")
+
+
+def check_machine(machine: str) -> None:
+    """Raises AddressError."""
+    is_word = machine.isascii() and machine.isprintable() and " " not in machine
+    if len(machine) > MACHINE_LENGTH_MAX or not is_word:
+        raise AddressError(
+            f"{machine[: MACHINE_LENGTH_MAX + 1]!r} is no name of a machine: give one word of at"
+            f" most {MACHINE_LENGTH_MAX} ASCII characters"
+        )
 
 
 def check_zone(zone: str, holder: str = "this node") -> None:

@@ -40,6 +40,8 @@ def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     # `repair` has no effect, so it is no setting.
     for other in ("secret", "encryption_key", "repair", "tls", "limits", "wal", "http"):
         del parameters[other]
+    for given_by_the_supervisor in ("machine", "member", "member_count"):
+        del parameters[given_by_the_supervisor]
     settings = {setting.field: setting for setting in rows("node") + rows("redis")}
     del settings["secret_file"], settings["encryption_key_file"], settings["log_format"]
     assert set(settings) == set(parameters)
