@@ -37,6 +37,13 @@ class NodeRecord(NamedTuple):
     """Where other nodes reach it; empty if only their settings tell."""
     incarnation: str = ""
     """Of the data directory that has joined; empty for a founding node."""
+    machine: str = ""
+    """The same for nodes that fail together, which also have the same zone; empty for a node that
+    is a machine of its own."""
+
+    def to_json(self) -> dict[str, str]:
+        """Without a machine it is the row that earlier releases write."""
+        return {name: text for name, text in self._asdict().items() if text or name != "machine"}
 
 
 class Placement(NamedTuple):
@@ -60,7 +67,7 @@ class Document(NamedTuple):
     next_id: int
     """Ids are never used twice: a lower one that is not in `nodes` was removed."""
     replication: int
-    """The wanted number of replicas; with fewer nodes, each has one."""
+    """The wanted number of replicas; with fewer machines, each has one."""
     plan: Mapping[int, Placement]
     """By partition, with the control partition."""
     plan_version: int = 0
@@ -78,13 +85,27 @@ class Document(NamedTuple):
         are a majority. It cannot do without the control partition."""
         return partition != CONTROL and self.plan[partition].voter_count > 2
 
+    def siblings(self, node_id: int) -> tuple[int, ...]:
+        """The nodes on the machine of a node, with itself."""
+        machine = self.nodes[node_id].machine if node_id in self.nodes else ""
+        if not machine:
+            return (node_id,)
+        return tuple([at for at, each in self.nodes.items() if each.machine == machine])
+
+    def machine_ids(self) -> dict[int, int]:
+        """For each node, the lowest id on its machine. Nodes that are leaving come last."""
+        first: dict[str, int] = {}
+        for _, node in sorted([(each.state == LEAVING, at) for at, each in self.nodes.items()]):
+            first.setdefault(self.nodes[node].machine, node)
+        return {at: first[each.machine] if each.machine else at for at, each in self.nodes.items()}
+
     def is_removed(self, node_id: int) -> bool:
         return self.version > 0 and node_id < self.next_id and node_id not in self.nodes
 
     def to_json(self) -> dict[str, object]:
         return {
             **self._asdict(),
-            "nodes": {str(node): record._asdict() for node, record in self.nodes.items()},
+            "nodes": {str(node): record.to_json() for node, record in self.nodes.items()},
             "plan": {str(at): [each.voter_count, *each.nodes] for at, each in self.plan.items()},
         }
 
@@ -95,7 +116,9 @@ class Document(NamedTuple):
 def document_of(content: Mapping[str, Any]) -> Document:
     """Converts the result of `to_json` back; it ignores fields of later releases."""
     nodes = {
-        int(node): NodeRecord(row["state"], row["zone"], row["address"], row["incarnation"])
+        int(node): NodeRecord(
+            row["state"], row["zone"], row["address"], row["incarnation"], row.get("machine", "")
+        )
         for node, row in content["nodes"].items()
     }
     plan = {int(at): Placement(tuple(row[1:]), row[0]) for at, row in content["plan"].items()}
