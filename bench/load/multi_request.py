@@ -15,7 +15,7 @@ from typing import NamedTuple, TypeAlias, cast
 from bench.load.connector import PLAIN, Entrance
 from bench.load.frames import OWN_SPACE, Space, fresh_names
 from bench.load.takes import RanDryError as RanDryError
-from bench.load.takes import Taker, Taking
+from bench.load.takes import Taker, Taking, batch_sizes
 from bench.load.window import Sample, Window, measure
 from flo.wire.connection import ClientConnection
 from flo.wire.frames import HEADER_BYTES
@@ -205,22 +205,25 @@ async def run_dialogues(
 
     If operations take data, `stock` payloads are added first. Raises RanDryError if these run out.
     """
+    begin = operation.begin
     names = fresh_names(len(stage.leaders), stage.space)[:outstanding]
+    sizes = [operation.size] * outstanding
+    if isinstance(begin, Taking) and begin.in_batches:
+        names, sizes = names[:1], batch_sizes(outstanding)
     if operation.fill is not None:
         await _fill(stage, operation, names, stock)
     sample = Sample()
-    begin = operation.begin
     slots: list[Slot] = []
     async with connected(stage, TakersTalk if isinstance(begin, Taking) else Talk) as talks:
         everywhere = list(talks.values())
-        for number in range(outstanding):
+        for number, size in enumerate(sizes):
             name = names[number % len(names)]
             talk = talks[_leader(stage, name)]
             if stage.spread:
                 # Shift by one in each round, so that every name is used at every node.
                 talk = everywhere[(number + number // len(names)) % len(everywhere)]
             if isinstance(begin, Taking):
-                cast(TakersTalk, talk).add(Taker(number + 1, begin, name, operation.size, sample))
+                cast(TakersTalk, talk).add(Taker(number + 1, begin, name, size, sample))
             else:
                 slots.append(Slot(begin(name, stage.payload), sample))
                 talk.begin(slots[-1])

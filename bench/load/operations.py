@@ -96,9 +96,11 @@ def operations_in(namespace: bytes) -> dict[str, Operation]:
         "dequeue": Operation(of_queue, messages),
         "dequeue10": Operation(of_queue, messages, 10),
         "consume": Operation(of_queue._replace(is_together=True), messages),
+        "prefetch": Operation(of_queue._replace(is_together=True, in_batches=True), messages),
         "group": Operation(of_group, records),
         "group10": Operation(of_group, records, 10),
         "follow": Operation(of_group._replace(is_together=True), records),
+        "pull": Operation(of_group._replace(in_batches=True), records),
         "txn3": Operation(_again(partial(_transaction, Random(1), namespace))),
     }
 

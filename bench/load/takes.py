@@ -12,12 +12,14 @@ from bench.load.window import Sample
 from flo.wire.connection import encode_request
 from flo.wire.crc import crc32
 from flo.wire.frames import CRC_AT, CRC_END
+from flo.wire.limits import QUEUE_COUNT_MAX
 from flo.wire.messages.core import Body
 from flo.wire.registry import OP_OF_REQUEST
 
 _u32 = Struct("<I").unpack_from
 _NO_OPTIONS = bytes(2)
 _RECORD_HEAD_BYTES = 21
+_CONSUMERS, _CONSUMERS_FOR_MANY, _MANY = 4, 8, 64
 
 
 class RanDryError(Exception):
@@ -35,6 +37,17 @@ class Taking(NamedTuple):
     """The ids in the answer at this offset, encoded as in an acknowledgement."""
     is_together: bool = False
     """If true, an operation acknowledges what the last one took, while it takes the next."""
+    in_batches: bool = False
+    """If true, each item is an operation, and a few consumers of one queue or stream share the
+    outstanding ones; see `batch_sizes`."""
+
+
+def batch_sizes(outstanding: int) -> list[int]:
+    """How many items each consumer takes at a time, in Flo and in its peers alike."""
+    consumers = _CONSUMERS_FOR_MANY if outstanding > _MANY else _CONSUMERS
+    consumers = max(min(outstanding, consumers), -(-outstanding // QUEUE_COUNT_MAX))
+    least, more = divmod(outstanding, consumers)
+    return [least + (number < more) for number in range(consumers)]
 
 
 def message_ids(data: bytes, at: int) -> list[bytes]:
@@ -83,6 +96,7 @@ class Taker:
         """The acknowledgement that the next operation sends with its take."""
         self._begun = 0.0
         self._missing = 0
+        self._operations = 1
         self._has_failed = False
 
     def begin(self, now: float) -> bytes:
@@ -97,6 +111,8 @@ class Taker:
         ids = self._taking.ids(data, at)
         if not ids:
             raise RanDryError
+        if self._taking.in_batches:
+            self._operations = len(ids)
         packed = b"".join(ids) + _NO_OPTIONS
         head, tail, crc = self._blanks.get(len(ids)) or self._prepare(len(ids), len(packed))
         ack = b"".join((head, crc32(packed, crc).to_bytes(4, "little"), tail, packed))
@@ -117,7 +133,7 @@ class Taker:
         if self._has_failed:
             self._sample.errors += 1
         else:
-            self._sample.latencies.append(now - self._begun)
+            self._sample.latencies += [now - self._begun] * self._operations
         return self.begin(now)
 
     def _prepare(self, count: int, end_bytes: int) -> tuple[bytes, bytes, int]:

@@ -26,11 +26,13 @@ WORKLOADS = {
     "dequeue": "take a message and acknowledge it",
     "dequeue10": "take ten messages and acknowledge them",
     "consume": "acknowledge the last message and take the next, both at once",
+    "prefetch": "as consume, by a few consumers of one queue in batches; counts messages",
     "append": "append a record to a stream",
     "read": "read a record from a random place",
     "read10": "read ten records from a random place",
     "group": "read a record as a group and acknowledge it",
     "follow": "acknowledge the last record and read the next as a group, both at once",
+    "pull": "as group, by a few consumers of one stream in batches; counts records",
     "group10": "read ten records as a group and acknowledge them",
 }
 """Describes each operation."""

@@ -123,10 +123,14 @@ class ConsumeLink(AmqpLink):
     """Consumes and acknowledges each message. AMQP does not confirm acknowledgements.
 
     So an operation lasts from an acknowledgement to the next delivery, which it makes possible.
+    With `singly`, each outstanding operation is a consumer of its own with a prefetch of 1.
     """
 
-    def __init__(self, sample: Sample, queue: bytes, deliveries: Deliveries) -> None:
+    def __init__(
+        self, sample: Sample, queue: bytes, deliveries: Deliveries, *, singly: bool = False
+    ) -> None:
         super().__init__(sample)
+        self._singly = singly
         self._queue = queue
         self._deliveries = deliveries
         self._acknowledged: deque[float] = deque()
@@ -135,10 +139,11 @@ class ConsumeLink(AmqpLink):
 
     def begin(self, count: int) -> None:
         self._acknowledged.extend([time.perf_counter()] * count)
-        prefetch = amqp.method(amqp.BASIC_QOS, amqp.long(0) + amqp.short(count) + b"\x00")
+        consumers, each = (count, 1) if self._singly else (1, count)
+        prefetch = amqp.method(amqp.BASIC_QOS, amqp.long(0) + amqp.short(each) + b"\x00")
         name = amqp.short_string(self._queue) + amqp.short_string(b"")
         consume = amqp.method(amqp.BASIC_CONSUME, amqp.short(0), name, _NO_WAIT, amqp.table({}))
-        self.transport.write(prefetch + consume)
+        self.transport.write(prefetch + consume * consumers)
 
     def receive(self, frames: list[amqp.Frame]) -> None:
         now = time.perf_counter()

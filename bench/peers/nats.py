@@ -13,16 +13,17 @@ from typing import cast
 
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import Servers, StartError
+from bench.load.takes import batch_sizes
 from bench.load.window import Sample
-from bench.peers.closed_loop import close, connect, drive, forever, send_all
-from bench.peers.nats_links import ControlLink, GroupLink, Request, RequestReplyLink
+from bench.peers.closed_loop import Link, close, connect, drive, forever, send_all
+from bench.peers.nats_links import ControlLink, GroupLink, Request, RequestReplyLink, SinglesLink
 from bench.peers.nats_text import publication
 from bench.peers.peer import Load, Peer, Stock, version_of
 
 _NODES = 3
 _START_S = 60.0
 _LINKS, _LINKS_FOR_MANY, _MANY = 2, 4, 64
-_PULLERS, _PULLERS_FOR_MANY = 4, 8
+_PULLING: dict[str, Callable[[Sample, bytes], Link]] = {"group": SinglesLink, "pull": GroupLink}
 _FILL_OUTSTANDING = 1_024
 _RATE_MAX = 20_000
 _ACKS_PENDING_MAX = 50_000
@@ -51,6 +52,7 @@ _CONSUMER_CONFIG = {
     "durable_name": _CONSUMER,
     "deliver_policy": "all",
     "ack_policy": "explicit",
+    "max_waiting": _ACKS_PENDING_MAX,
     "ack_wait": 60_000_000_000,
     "max_ack_pending": _ACKS_PENDING_MAX,
 }
@@ -83,8 +85,9 @@ class NatsCluster:
     async def sample(self, operation: str, load: Load) -> Sample:
         async with self._control() as control:
             await self._prepare(control)
-        if operation == "group":
-            return await self._stock.take(operation, load, partial(self._group, load))
+        if operation in _PULLING:
+            once = partial(self._group, _PULLING[operation], load)
+            return await self._stock.take(operation, load, once)
         if operation == "append":
             async with self._control() as control:
                 await _asked(control, f"STREAM.PURGE.{_STREAM}")
@@ -103,7 +106,7 @@ class NatsCluster:
         links = await connect(port, makes)
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
-    async def _group(self, load: Load, stock: int) -> Sample:
+    async def _group(self, link: Callable[[Sample, bytes], Link], load: Load, stock: int) -> Sample:
         """Refills the stream, and reads it with a new consumer."""
         async with self._control() as control:
             await _asked(control, f"STREAM.PURGE.{_STREAM}")
@@ -115,10 +118,9 @@ class NatsCluster:
                 {"stream_name": _STREAM, "config": _CONSUMER_CONFIG},
             )
             port = await self._leader_port(control, f"CONSUMER.INFO.{_STREAM}.{_CONSUMER}")
-        count = _PULLERS_FOR_MANY if load.outstanding > _MANY else _PULLERS
         sample = Sample()
-        make = partial(GroupLink, sample, f"{_STREAM}.{_CONSUMER}".encode())
-        links = await connect(port, [make] * min(load.outstanding, count))
+        make = partial(link, sample, f"{_STREAM}.{_CONSUMER}".encode())
+        links = await connect(port, [make] * len(batch_sizes(load.outstanding)))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
     async def _load(self, load: Load) -> None:
@@ -225,7 +227,8 @@ NATS = Peer(
         "put": "key-value put: publish, and its PubAck",
         "get": "key-value get: direct get, which any replica may answer, so not linearizable",
         "append": "publish to a stream of three replicas in files, and its PubAck",
-        "group": "pull consumer of three replicas, and each ack confirmed",
+        "group": "pull consumer of three replicas: a pull for each record, and each ack confirmed",
+        "pull": "the same, with a pull for each batch",
     },
     _missing,
     _start,

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import time
+from collections import deque
 from collections.abc import Iterator
 from secrets import token_hex
 from typing import cast
@@ -124,10 +125,8 @@ class GroupLink(NatsLink):
             elif self.number_of(message):
                 self._left -= 1
                 self._count(message, now)
-            elif status_of(message) in (_NOT_FOUND, _TIMED_OUT):
-                raise RanDryError
             else:
-                raise LostError(f"a pull was refused: {message.headers.decode()}")
+                raise _refusal_of_pull(message)
         self.transport.write(b"".join(acks))
         if self._left == 0:
             self.begin(self._batch)
@@ -137,6 +136,45 @@ class GroupLink(NatsLink):
             self.sample.latencies.append(now - self._pulled)
         else:
             self.sample.errors += 1
+
+
+class SinglesLink(NatsLink):
+    """As `GroupLink`, with a pull of its own for each record; they are answered in order."""
+
+    def __init__(self, sample: Sample, consumer: bytes) -> None:
+        super().__init__(sample)
+        subject = b"$JS.API.CONSUMER.MSG.NEXT." + consumer
+        before, after = publication(subject, b'{"batch":1,"expires":%d}' % _PULL_NS)
+        self._pull = b"%s%s0%s" % (before, self.inbox, after)
+        self._pulled: deque[float] = deque()
+
+    def begin(self, count: int) -> None:
+        self.transport.write(self._pulls(count))
+
+    def receive(self, messages: list[Message]) -> None:
+        now = time.perf_counter()
+        acks: list[bytes] = []
+        for message in messages:
+            if message.reply:
+                acks.append(b"PUB %s %s1 4\r\n+ACK\r\n" % (message.reply, self.inbox))
+            elif not self.number_of(message):
+                raise _refusal_of_pull(message)
+            elif status_of(message) == _OK:
+                self.sample.latencies.append(now - self._pulled.popleft())
+            else:
+                self._pulled.popleft()
+                self.sample.errors += 1
+        self.transport.write(b"".join(acks) + self._pulls(len(messages) - len(acks)))
+
+    def _pulls(self, count: int) -> bytes:
+        self._pulled.extend([time.perf_counter()] * count)
+        return self._pull * count
+
+
+def _refusal_of_pull(message: Message) -> Exception:
+    if status_of(message) in (_NOT_FOUND, _TIMED_OUT):
+        return RanDryError()
+    return LostError(f"a pull was refused: {message.headers.decode()}")
 
 
 class ControlLink(NatsLink):

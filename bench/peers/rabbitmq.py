@@ -10,6 +10,7 @@ from pathlib import Path
 
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import Servers, StartError
+from bench.load.takes import batch_sizes
 from bench.load.window import Sample
 from bench.peers import amqp
 from bench.peers.amqp_links import (
@@ -75,8 +76,9 @@ class RabbitCluster:
     async def sample(self, operation: str, load: Load) -> Sample:
         if not self._declared:
             await self._declare()
-        if operation in ("dequeue", "consume"):
-            return await self._stock.take(operation, load, partial(self._dequeue, load))
+        if operation in ("dequeue", "consume", "prefetch"):
+            once = partial(self._dequeue, load, singly=operation != "prefetch")
+            return await self._stock.take(operation, load, once)
         await self._call(_PURGE)
         sample = Sample()
         message = amqp.publication(_QUEUE, load.value, FRAME_BYTES_MAX)
@@ -84,13 +86,13 @@ class RabbitCluster:
         links = await connect(self._ports[0], [make] * _links(load.outstanding))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
-    async def _dequeue(self, load: Load, stock: int) -> Sample:
+    async def _dequeue(self, load: Load, stock: int, *, singly: bool) -> Sample:
         await self._call(_PURGE)
         messages = repeat(amqp.publication(_QUEUE, load.value, FRAME_BYTES_MAX))
         fill = partial(ConfirmLink, Sample(), islice(messages, stock))
         await send_all(await connect(self._ports[0], [fill] * _LINKS), stock, _FILL_OUTSTANDING)
-        make = partial(ConsumeLink, Sample(), _QUEUE, Deliveries(stock))
-        links = await connect(self._ports[0], [make] * _links(load.outstanding))
+        make = partial(ConsumeLink, Sample(), _QUEUE, Deliveries(stock), singly=singly)
+        links = await connect(self._ports[0], [make] * len(batch_sizes(load.outstanding)))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
     async def _declare(self) -> None:
@@ -184,8 +186,9 @@ RABBITMQ = Peer(
     "three nodes, a quorum queue of three; a message is synced on two of them",
     {
         "enqueue": "publish a persistent message, and its confirm",
-        "dequeue": "consume with prefetch, ack each; AMQP does not confirm an ack",
+        "dequeue": "consumers with a prefetch of 1, ack each; AMQP does not confirm an ack",
         "consume": "the same",
+        "prefetch": "a few consumers that share the outstanding messages as prefetch, ack each",
     },
     _missing,
     _start,

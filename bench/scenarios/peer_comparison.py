@@ -30,8 +30,10 @@ OPERATIONS = {
     "enqueue": "QueueEnqueue",
     "dequeue": "QueueDequeue, then QueueAck",
     "consume": "QueueAck of the last message and QueueDequeue of the next, at once",
+    "prefetch": "the same for batches, by a few consumers of one queue",
     "append": "StreamAppend",
     "group": "GroupRead, then GroupAck",
+    "pull": "the same for batches, by a few consumers of one stream",
 }
 """Operations that other systems have too, and their Flo requests."""
 
