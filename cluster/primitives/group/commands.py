@@ -28,7 +28,7 @@ from cluster.primitives.group.rows import (
     SLOTS_DEFAULT,
     delete_group_name,
 )
-from cluster.primitives.group.take import Choice
+from cluster.primitives.group.take import Choice, take_range
 from cluster.primitives.group.work import find_group, open_group
 from cluster.primitives.objects import object_key
 from cluster.primitives.stream.commands import GROUP_TABLES
@@ -155,9 +155,15 @@ def read(context: Context, command: GroupReadCommand) -> Result:
         work.finish()
         return _LOCKED
     work.pass_trimmed()
-    choice = Choice(work, consumer, limit, max_bytes)
     holds = hold_lease(work, consumer)
-    if holds and not work.is_closed(NO_SLOT) and choice.choose_due():
+    is_open = holds and not work.is_closed(NO_SLOT)
+    ids = take_range(work, consumer, limit, max_bytes) if is_open else b""
+    if ids:
+        _wake_next(work)
+        work.finish()
+        return 0, b"delivered", work.stream.stream_id, ids
+    choice = Choice(work, consumer, limit, max_bytes)
+    if is_open and choice.choose_due():
         choice.choose_new()
     if choice.refused is not None:
         return _refuse(work, choice)
@@ -179,10 +185,10 @@ def ack(context: Context, command: AckCommand) -> Result:
     work = find_group(context, namespace, stream, name)
     if work is None:
         return _NOT_FOUND
-    for of in ids:
-        entry = None if work.drop_fresh(of) else work.find(of)
+    for place in work.drop_fresh(ids):
+        entry = work.find(ids[place])
         if entry is not None:
-            work.drop(of, entry)
+            work.drop(ids[place], entry)
     renew_lease(work, consumer)
     work.finish()
     return _DONE

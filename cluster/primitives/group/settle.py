@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from cluster.state.commands import Result
 
 _DONE: Final = int(Outcome.DONE)
+_HELD: Final = int(Outcome.HELD)
 _NOT_FOUND: Final[Result] = (int(Reason.NOT_FOUND), b"no such stream or group")
 
 
@@ -34,9 +35,14 @@ def settle(context: Context, command: SettleCommand) -> Result:
     work = find_group(context, namespace, stream, name)
     if work is None:
         return _NOT_FOUND
-    lost = tuple(
-        place for place, report in enumerate(reports) if not _apply(work, consumer, report)
-    )
+    done: list[Id] = []
+    for report in reports:
+        if report[3] != _DONE or report[2] > FIRST_TOKEN:
+            break
+        done.append((report[0], report[1]))
+    places = work.drop_fresh(done)
+    places.extend(range(len(done), len(reports)))
+    lost = tuple([place for place in places if not _apply(work, consumer, reports[place])])
     renew_lease(work, consumer)
     work.finish()
     return 0, lost
@@ -53,9 +59,12 @@ def set_retries(context: Context, command: SetRetriesCommand) -> Result:
 
 def _apply(work: GroupWork, consumer: bytes, report: Report) -> bool:
     """Applies one report; false if it is lost. What no longer exists is not lost."""
-    ms, sequence, token, outcome, _ = report
+    ms, sequence, token, outcome, for_ms = report
     of = (ms, sequence)
-    if outcome == _DONE and token <= FIRST_TOKEN and work.drop_fresh(of):
+    if outcome == _DONE and token <= FIRST_TOKEN and not work.drop_fresh([of]):
+        return True
+    is_renewal = outcome == _HELD and token == FIRST_TOKEN
+    if is_renewal and work.hold_fresh(of, work.timeout_ms if for_ms is None else for_ms):
         return True
     entry = work.find(of)
     if entry is None:

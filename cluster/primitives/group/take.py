@@ -20,11 +20,11 @@ from struct import Struct
 from typing import Final
 
 from cluster.primitives.group import rows as rows
-from cluster.primitives.group.rows import DUE, EXCLUSIVE, LEASED, Entry
+from cluster.primitives.group.rows import DUE, EXCLUSIVE, FIRST_TOKEN, KEY_SHARED, LEASED, NO_SLOT, Entry
 from cluster.primitives.group.work import DEAD_LETTERS_MAX, GroupWork
 from cluster.primitives.stream.pages import Room
 from cluster.primitives.stream.reads import PAGE_BYTES_MAX
-from cluster.primitives.stream.rows import Head, Id, get_head, is_before
+from cluster.primitives.stream.rows import Head, Id, get_head, is_before, pack_id
 from flo.wire.messages.outcomes import Retries
 
 PARKED_MAX = 1_000
@@ -40,6 +40,45 @@ UNFIT_MAX = 64
 DELIVERY: Final = Struct(">QQII")
 """A delivery in a result: id of the record, token, lane or `NO_SLOT`."""
 _pack_delivery: Final = DELIVERY.pack
+
+
+def take_range(work: GroupWork, consumer: bytes, limit: int, max_bytes: int) -> bytes:
+    """The usual read: leases the records after the cursor in one step, and returns the packed
+    deliveries. Empty, with nothing changed, if only a `Choice` can tell what to deliver."""
+    group, context = work.group, work.context
+    if group.mode == KEY_SHARED or group.may_lead or group.due or context.level < 5:
+        return b""
+    room = Room(work.opened.stream_name, max_bytes, PAGE_BYTES_MAX)
+    heads = _following(work, limit, room)
+    if not heads:
+        return b""
+    ids = [head.id for head in heads]
+    work.lease_new(ids, consumer, NO_SLOT)
+    group.cursor_ms, group.cursor_sequence = ids[-1]
+    group.cursor_ordinal = heads[-1].ordinal + 1
+    lane = 0 if group.mode == EXCLUSIVE else NO_SLOT
+    return b"".join([_pack_delivery(ms, sequence, FIRST_TOKEN, lane) for ms, sequence in ids])
+
+
+def _following(work: GroupWork, limit: int, room: Room) -> list[Head]:
+    """The records after the cursor that fit in an answer; none if one is too large for any."""
+    heads: list[Head] = []
+    after = work.group.cursor
+    while len(heads) < limit:
+        more = work.opened.ahead.several(work.context.txn, after, limit - len(heads))
+        if not more:
+            break
+        if not room.take_all(len(more), sum([head.size for head in more])):
+            for head in more:
+                if not room.fits(head.size):
+                    return []
+                if not room.take(head.size):
+                    return heads
+                heads.append(head)
+        else:
+            heads += more
+        after = more[-1].id
+    return heads
 
 
 class Taken:
@@ -202,12 +241,12 @@ class Choice:
         """Leases a record; returns the delivery as it is in a result."""
         work, head, slot, before = self._work, taken.head, taken.slot, taken.entry
         if before is None and not is_before(work.group.cursor, head.id):
-            work.unpark(work.prefix + head.packed_id, slot)
+            work.unpark(rows.entry_key(work.prefix, head.id), slot)
         if self._moved is not None and slot in self._moved:
             before = work.find(head.id)
         token = work.lease(head, self.consumer, slot, before)
         if work.context.level < 5:
-            return head.packed_id
+            return pack_id(head.id)
         lane = 0 if work.group.mode == EXCLUSIVE else slot
         return _pack_delivery(head.id[0], head.id[1], token, lane)
 

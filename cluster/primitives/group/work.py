@@ -51,6 +51,8 @@ from cluster.state.timers import NEVER_MS
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from cluster.primitives.context import Context
 
 LOOKED_MAX = 1_000
@@ -257,21 +259,29 @@ class GroupWork:
     def lease(self, head: Head, consumer: bytes, slot: int, before: Entry | None) -> int:
         """Delivers a record: for the first time, or again if it has an entry. Returns the token of
         the delivery."""
-        context, key = self.context, self.prefix + head.packed_id
-        entry = Entry(LEASED, 0, FIRST_TOKEN, 0, slot=slot, consumer=consumer, excused=0)
         if before is None:
-            letters.forget_any(context, self.group, head.id)
-            self.group.pending += 1
-            self._begin(entry, self.timeout_ms)
-            context.fresh_entries.add(context, key, entry)
-        else:
-            self._free(key, before)
-            self.count_entry(before.consumer, -1)
-            entry.deliveries, entry.excused = before.deliveries + 1, before.excused
-            self._begin(entry, self.timeout_ms)
-            self._put(key, entry)
+            self.lease_new([head.id], consumer, slot)
+            return FIRST_TOKEN
+        key, token = rows.entry_key(self.prefix, head.id), before.deliveries + 1
+        entry = Entry(LEASED, 0, token, 0, slot=slot, consumer=consumer, excused=before.excused)
+        self._free(key, before)
+        self.count_entry(before.consumer, -1)
+        self._begin(entry, self.timeout_ms)
+        self._put(key, entry)
         self.count_entry(consumer, 1)
-        return entry.deliveries
+        return token
+
+    def lease_new(self, ids: list[Id], consumer: bytes, slot: int) -> None:
+        """Delivers records that have no entry: one, or any number with `NO_SLOT`."""
+        context, group = self.context, self.group
+        if group.letters:
+            for of in ids:
+                letters.forget_any(context, group, of)
+        entry = Entry(LEASED, 0, FIRST_TOKEN, 0, slot=slot, consumer=consumer, excused=0)
+        self._begin(entry, self.timeout_ms)
+        context.fresh_entries.add(context, self.prefix, ids, entry)
+        group.pending += len(ids)
+        self.count_entry(consumer, len(ids))
 
     @property
     def timeout_ms(self) -> int:
@@ -303,21 +313,44 @@ class GroupWork:
         self._begin(held, ms)
         self._put(key, held)
 
-    def drop_fresh(self, of: Id) -> bool:
-        """Like `drop`, without a look at any row; false unless the entry is in `FreshEntries`."""
-        entry = self.context.fresh_entries.take(rows.entry_key(self.prefix, of))
-        if entry is None:
+    def hold_fresh(self, of: Id, ms: int) -> bool:
+        """Like `hold` for a lease, without a look at any row; false unless the entry is in
+        `FreshEntries` and its record is not trimmed."""
+        context = self.context
+        entry = context.fresh_entries.get(self.prefix, of)
+        if entry is None or is_before(of, self.stream.first):
             return False
-        self.free_slot(entry.slot)
-        self._count_out(entry)
+        held = entry.moved(LEASED, NEVER_MS if ms == NEVER_MS else context.stamp_ms + ms)
+        held.delivered_ms = context.stamp_ms
+        context.fresh_entries.replace(context, self.prefix, of, held)
         return True
+
+    def drop_fresh(self, ids: Sequence[Id]) -> list[int]:
+        """Like `drop` for the entries that are in `FreshEntries`, without a look at any row.
+        Returns the places of the other ids."""
+        others: list[int] = []
+        last: Entry | None = None
+        count = 0
+        for place, entry in enumerate(self.context.fresh_entries.take(self.prefix, ids)):
+            if entry is None:
+                others.append(place)
+            elif entry is last:
+                count += 1  # Shared entries have no slot.
+            else:
+                if last is not None:
+                    self._count_out(last, count)
+                self.free_slot(entry.slot)
+                last, count = entry, 1
+        if last is not None:
+            self._count_out(last, count)
+        return others
 
     def drop(self, of: Id, entry: Entry) -> None:
         """Deletes the entry of a record that is done."""
         key = rows.entry_key(self.prefix, of)
         self._free(key, entry)
         rows.delete_entry(self.context.txn, key)
-        self._count_out(entry)
+        self._count_out(entry, 1)
 
     def give_back(self, of: Id, entry: Entry, delay_ms: int = 0) -> None:
         """Returns the record for redelivery, or makes it a dead letter after its last allowed
@@ -443,9 +476,9 @@ class GroupWork:
         self._write_counts()
         self.context.groups.changed(self.opened.full, self.group)
 
-    def _count_out(self, entry: Entry) -> None:
-        self.group.pending -= 1
-        self.count_entry(entry.consumer, -1)
+    def _count_out(self, entry: Entry, count: int) -> None:
+        self.group.pending -= count
+        self.count_entry(entry.consumer, -count)
 
     def _put(self, key: bytes, entry: Entry) -> None:
         """Writes an entry and its timer, after `_free`."""

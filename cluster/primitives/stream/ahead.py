@@ -63,6 +63,15 @@ class ReadAhead:
         self._scan(txn, after, min(wanted, HEADS_MAX))
         return self._heads[0] if self._heads else None
 
+    def several(self, txn: ReadTransaction, after: Id, wanted: int) -> list[Head]:
+        """Like `following`, with the heads behind it that are at hand; at most `wanted`."""
+        if self.following(txn, after, wanted) is None:
+            return []
+        heads = self._heads[self._at : self._at + wanted]
+        self._at += len(heads)
+        self._after = heads[-1].id
+        return heads
+
     def _scan(self, txn: ReadTransaction, after: Id, most: int) -> None:
         stream = self._stream
         start = next_id(after)

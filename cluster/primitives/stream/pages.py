@@ -38,6 +38,14 @@ class Room:
         self._is_empty = False
         return True
 
+    def take_all(self, count: int, size: int) -> bool:
+        """Takes the space for `count` records of this total size, or none if it is too little."""
+        left = self._left - count * self._overhead - size
+        if left < 0:
+            return False
+        self._left, self._is_empty = left, False
+        return True
+
     def refusal(self, of: Id, size: int) -> bytes | None:
         """The error message if a record does not fit at all; else None."""
         if self.fits(size):

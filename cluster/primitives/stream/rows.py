@@ -166,14 +166,13 @@ class Row:
 class Head:
     """What a group needs to deliver a record. Only the leader reads the rest, for its answer."""
 
-    __slots__ = ("id", "key_hash", "ordinal", "packed_id", "size")
+    __slots__ = ("id", "key_hash", "ordinal", "size")
 
     def __init__(self, key: bytes, row: bytes) -> None:
         body = unseal(Table.STREAM_RECORDS, key, row)
         ids: tuple[int, int, int] = _unpack_key(key)
         fields: tuple[int, int, int, int, int] = _unpack_record(body)
         self.id: Id = (ids[1], ids[2])
-        self.packed_id = key[8:]
         self.ordinal = fields[0]
         self.key_hash = fields[3]
         self.size = len(body) - _RECORD_BYTES

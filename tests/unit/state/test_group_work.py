@@ -81,7 +81,9 @@ def test_entries_without_rows_are_bounded(monkeypatch):
     monkeypatch.setattr(fresh, "FRESH_MAX", 3)
     bench = filled(5)
     inserts = count_calls(monkeypatch, Overlay, "insert")
-    taken(bench, 5)
+    taken(bench, 3)
+    assert not inserts
+    taken(bench, 1)
     assert inserts == {Table.GROUP_PENDING: 4, Table.TIMERS: 4}
 
 
