@@ -59,8 +59,8 @@ def records_of(records: Iterable[wire.StreamRecord]) -> list[StreamRecord]:
     """Converts the records of an answer."""
     return [
         StreamRecord(
-            StreamID(*record.id, token=record.token),
-            StorageTier(min(record.tier, StorageTier.WARM)),
+            StreamID(*record.id, record.token),
+            StorageTier.WARM if record.tier else StorageTier.HOT,
             decode_key(record.stream),
             record.payload,
             _headers_of(record.headers),

@@ -38,3 +38,8 @@ def unreadable(message: str, fault: Fault = "content") -> ProtocolError:
 def refused(reason: Reason, message: str) -> ProtocolError:
     """The error for a readable but invalid request; the connection stays open."""
     return ProtocolError(Refusal(reason, Ran.NO, message), closes=False)
+
+
+def too_wide(error: Exception) -> LocalProtocolError:
+    """The error for a number that a `Struct` has refused."""
+    return LocalProtocolError(f"a number does not fit its field: {error}")

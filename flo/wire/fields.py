@@ -100,6 +100,10 @@ class Reader:
         return self.u16() if self.flag() else None
 
     def optional_u32(self) -> int | None:
+        at = self._at
+        if at < self._end and not self._data[at]:
+            self._at = at + 1  # Each delivery and each report has one, and most are absent.
+            return None
         return self.u32() if self.flag() else None
 
     def optional_u64(self) -> int | None:

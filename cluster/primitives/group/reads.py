@@ -14,13 +14,14 @@ from cluster.primitives.group.rows import Group, decode_group
 from cluster.primitives.group.take import DELIVERY
 from cluster.primitives.objects import name_of_id, object_key, read_object
 from cluster.primitives.stream.pages import Page
-from cluster.primitives.stream.reads import PAGE_BYTES_MAX, find_stream, recorded
+from cluster.primitives.stream.reads import PAGE_BYTES_MAX, find_stream, headers_of, recorded
 from cluster.primitives.stream.rows import (
     GROUP_KIND,
     STREAM_KIND,
     Headers,
     Id,
     Stream,
+    find_content,
     find_record,
     get_record,
     records_prefix,
@@ -40,8 +41,7 @@ CONSUMERS_MAX = 1_000
 LOOKED_MAX = 10_000
 """Maximum entries that one read scans, including those of other consumers or trimmed records."""
 _ENTRY_BYTES = 22
-_DELIVERY_BYTES: Final[int] = DELIVERY.size
-_unpack_delivery: Final = DELIVERY.unpack_from
+_unpack_deliveries: Final = DELIVERY.iter_unpack
 
 Listed: TypeAlias = tuple[int, int, int, bytes]
 """ms, sequence, deliveries, consumer"""
@@ -78,15 +78,15 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
 
 def _deliveries(txn: ReadTransaction, stream_id: int, packed: bytes) -> tuple[Delivered, ...]:
     found: list[Delivered] = []
-    at = 0
-    while at < len(packed):
-        delivery: tuple[int, int, int, int] = _unpack_delivery(packed, at)
-        at += _DELIVERY_BYTES
-        row = find_record(txn, stream_id, (delivery[0], delivery[1]))
-        if row is not None:
-            ms, sequence, partition, headers, payload = recorded(row)
-            lane = None if delivery[3] == rows.NO_SLOT else delivery[3]
-            found.append((ms, sequence, partition, headers, payload, delivery[2], lane))
+    delivery: tuple[int, int, int, int]
+    for delivery in _unpack_deliveries(packed):
+        ms, sequence, token, slot = delivery
+        content = find_content(txn, stream_id, ms, sequence)
+        if content is not None:
+            partition, packed_headers, payload = content
+            headers = headers_of(packed_headers) if packed_headers else ()
+            lane = None if slot == rows.NO_SLOT else slot
+            found.append((ms, sequence, partition, headers, payload, token, lane))
     return tuple(found)
 
 

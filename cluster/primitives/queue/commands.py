@@ -248,15 +248,14 @@ def _deliver(context: Context, queue: Queue, ready: Message) -> None:
 
 
 def _lease(context: Context, queue: Queue, chosen: list[Message], visibility_ms: int) -> Result:
-    at_ms = context.stamp_ms + visibility_ms
     taken: list[Result] = []
     for message in chosen:
         _deliver(context, queue, message)
-        lease(context, queue, message, at_ms)
         if context.level < 5:
             taken.append((message.sequence, message.deliveries))
         else:
             taken.append((message.sequence, message.deliveries, message.attempts))
+    lease(context, queue, chosen, context.stamp_ms + visibility_ms)
     return 0, b"leased", queue.queue_id, tuple(taken)
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.queue.rows import MESSAGE_TIMER, insert_pending
 from cluster.state.overlay import LateRows, Overlay
 from cluster.state.store import Table
@@ -38,19 +39,21 @@ class Leases(LateRows):
         self._by_queue = {}
         self._count = 0
 
-    def add(self, context: BaseContext, live_id: int, message: Message) -> None:
-        """Keeps a message that was just leased."""
+    def add(self, context: BaseContext, live_id: int, messages: list[Message], at_ms: int) -> None:
+        """Leases messages until `at_ms`, and keeps them."""
         leased = self._by_queue.get(live_id)
         if leased is None:
             leased = {}
             self._by_queue[live_id] = leased
-        leased[message.sequence] = message
-        self._count += 1
-        context.timers.expect(message.at_ms)
-        txn = context.txn
+        for message in messages:
+            message.state, message.at_ms = LEASED, at_ms
+            leased[message.sequence] = message
+        context.timers.expect(at_ms)
+        txn, before = context.txn, self._count
+        self._count += len(messages)
         if not isinstance(txn, Overlay) or self._count > UNWRITTEN_MAX:
             self.write(txn)
-        elif self._count == 1:
+        elif not before:
             txn.insert_later(self, (Table.QUEUE_STATE, Table.TIMERS))
 
     def get(self, live_id: int, sequence: int) -> Message | None:

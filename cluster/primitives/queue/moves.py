@@ -43,12 +43,10 @@ def hold(context: Context, queue: Queue, message: Message, state: int, at_ms: in
         queue.leased += 1
 
 
-def lease(context: Context, queue: Queue, message: Message, at_ms: int) -> None:
-    """Like `hold`, for a lease that will most likely end soon; see `leases.py`."""
-    message.state = LEASED
-    message.at_ms = at_ms
-    context.leases.add(context, queue.live_id, message)
-    queue.leased += 1
+def lease(context: Context, queue: Queue, messages: list[Message], at_ms: int) -> None:
+    """Like `hold`, for leases that will most likely end soon; see `leases.py`."""
+    context.leases.add(context, queue.live_id, messages, at_ms)
+    queue.leased += len(messages)
 
 
 def take_leased(context: Context, queue: Queue, sequence: int) -> Message | None:

@@ -8,7 +8,7 @@ particular delivery: such a report counts for a message that is leased.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.queue.moves import (
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from cluster.primitives.queue.rows import Queue
     from cluster.state.commands import Result
 
+_DONE: Final = int(Outcome.DONE)
+
 
 def settle(context: Context, command: SettleCommand) -> Result:
     """`(0, places)`: the reports that changed nothing, by their place."""
@@ -40,6 +42,8 @@ def settle(context: Context, command: SettleCommand) -> Result:
         return 0, ()
     lost: list[int] = []
     for place, report in enumerate(command[6]):
+        if report[2] == _DONE and _finish_unwritten(context, queue, report):
+            continue
         found = find(context, queue, report[0])
         if found is None:
             continue  # It is done already.
@@ -51,6 +55,17 @@ def settle(context: Context, command: SettleCommand) -> Result:
             lost.append(place)
     context.queues.changed(full, queue)
     return 0, tuple(lost)
+
+
+def _finish_unwritten(context: Context, queue: Queue, report: Report) -> bool:
+    """The usual report, that a lease without a row is done; false for any other."""
+    message = context.leases.get(queue.live_id, report[0])
+    if message is None or message.deliveries != report[1]:
+        return False
+    context.leases.take(queue.live_id, report[0])
+    queue.leased -= 1
+    finish(context, queue, message)
+    return True
 
 
 def _is_back(found: Message, report: Report) -> bool:

@@ -131,12 +131,15 @@ def list_streams(
 def recorded(row: Row) -> Recorded:
     """Converts a record into the form of an answer."""
     ms, sequence = row.id
-    if not row.headers:
-        return ms, sequence, row.partition, (), row.payload
-    headers = decode_headers(row.headers)
-    if not row.headers.isascii():
-        headers = tuple([(_as_text(name), _as_text(value)) for name, value in headers])
-    return ms, sequence, row.partition, headers, row.payload
+    return ms, sequence, row.partition, headers_of(row.headers) if row.headers else (), row.payload
+
+
+def headers_of(packed: bytes) -> Headers:
+    """Converts the headers of a row into the form of an answer."""
+    headers = decode_headers(packed)
+    if packed.isascii():
+        return headers
+    return tuple([(_as_text(name), _as_text(value)) for name, value in headers])
 
 
 def _as_text(field: bytes) -> bytes:

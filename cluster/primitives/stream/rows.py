@@ -257,6 +257,20 @@ def find_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row | None:
     return None if row is None else _decode(key, row)
 
 
+def find_content(
+    txn: ReadTransaction, stream_id: int, ms: int, sequence: int
+) -> tuple[int, bytes, bytes] | None:
+    """Like `find_record`, but only partition, headers and payload."""
+    key = _record_key(stream_id, ms, sequence)
+    row = txn.get(Table.STREAM_RECORDS, key)
+    if row is None:
+        return None
+    body = unseal(Table.STREAM_RECORDS, key, row)
+    fields: tuple[int, int, int, int, int] = _unpack_record(body)
+    end = _RECORD_BYTES + fields[4]
+    return fields[2], body[_RECORD_BYTES:end], body[end:]
+
+
 def get_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row:
     """A record that must exist. Raises `CorruptState`."""
     row = find_record(txn, stream_id, of)

@@ -50,7 +50,8 @@ class Settled(NamedTuple):
 
 
 def check_outcome(outcome: int) -> Outcome:
-    check_range("outcome", outcome, least=0, most=len(_OUTCOMES) - 1)
+    if not 0 <= outcome < len(_OUTCOMES):
+        check_range("outcome", outcome, least=0, most=len(_OUTCOMES) - 1)
     return _OUTCOMES[outcome]
 
 

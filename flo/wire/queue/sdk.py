@@ -16,14 +16,17 @@ clients do not send there.
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Callable
 from functools import partial
-from typing import TypeAlias
+from struct import Struct
+from typing import Final, TypeAlias
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
 from flo.wire.codec.payload import Payload
-from flo.wire.fields import Reader, b32, flag, i64, u8, u32, u64
+from flo.wire.errors import too_wide
+from flo.wire.fields import Reader, b32, flag, u8, u32, u64
 from flo.wire.limits import (
     QUEUE_COUNT_MAX,
     QUEUE_DLQ_LIMIT_MAX,
@@ -51,7 +54,11 @@ from flo.wire.messages.queue import (
 )
 from flo.wire.tuples import build
 
-_DETAILS_BYTES = 13
+_DETAILS: Final = Struct("<qIB")
+_pack_details: Final = _DETAILS.pack
+_pack_head: Final = Struct("<QI").pack
+_unpack_sequences: Final = Struct("<Q").iter_unpack
+_DETAILS_BYTES = _DETAILS.size
 _TOKEN_BYTES = 4
 
 # Reads an integer option of the given width; None if it is absent.
@@ -152,14 +159,20 @@ def _encode_dlq_list(listing: QueueDlqList) -> Payload:
 
 def _encode_plain_messages(result: QueueMessages) -> bytes:
     parts = [u32(len(result.messages))]
-    for message in result.messages:
-        parts.append(u64(message.sequence) + u32(len(message.payload)))
-        parts.append(message.payload)
+    try:
+        for message in result.messages:
+            payload = message.payload
+            parts += (_pack_head(message.sequence, len(payload)), payload)
+    except struct.error as error:
+        raise too_wide(error) from error
     return b"".join(parts)
 
 
 def _encode_details(message: QueueMessage) -> bytes:
-    return i64(message.enqueued_at_ms) + u32(message.delivery_count) + u8(message.priority)
+    try:
+        return _pack_details(message.enqueued_at_ms, message.delivery_count, message.priority)
+    except struct.error as error:
+        raise too_wide(error) from error
 
 
 def _encode_messages_to_us(result: QueueMessages) -> bytes:
@@ -179,10 +192,11 @@ def _decode_messages_v1(data: bytes, _request: QueueBody) -> QueueMessages:
     left = reader.left
     if left not in (len(plain) * _DETAILS_BYTES, len(plain) * (_DETAILS_BYTES + _TOKEN_BYTES)):
         return QueueMessages(tuple(QueueMessage(*message, 0, 0, 0) for message in plain))
-    found = [QueueMessage(*message, reader.i64(), reader.u32(), reader.u8()) for message in plain]
-    if reader.left:
-        found = [message._replace(token=reader.u32()) for message in found]
-    return QueueMessages(tuple(found))
+    found = [(*message, *reader.integers(_DETAILS)) for message in plain]
+    has_tokens = reader.left > 0
+    return QueueMessages(
+        tuple([build(QueueMessage, (*each, reader.u32() if has_tokens else 0)) for each in found])
+    )
 
 
 def _encode_messages_v2(result: QueueMessages) -> bytes:
@@ -207,7 +221,7 @@ def _read_sequences(payload: Payload) -> tuple[bytes, bytes, tuple[int, ...]]:
     reader = Reader(payload.value)
     count = reader.u32()
     check_range("number of sequences", count, least=0, most=QUEUE_SEQUENCES_MAX)
-    sequences = tuple(reader.u64() for _ in range(count))
+    sequences = tuple([each[0] for each in _unpack_sequences(reader.bytes_of(8 * count))])
     reader.finish()
     return payload.namespace, payload.key, sequences
 

@@ -11,7 +11,8 @@ They are in v1 frames. Key: the queue.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from struct import Struct
+from typing import TYPE_CHECKING, Final
 
 from flo.wire.codec.base import Codec
 from flo.wire.codec.payload import Payload
@@ -38,20 +39,22 @@ from flo.wire.tuples import build
 if TYPE_CHECKING:
     from flo.wire.messages.core import Body
 
+_REPORT: Final = Struct("<QIB")
+
 
 def _decode_settle(payload: Payload, _value_bytes_max: int) -> QueueSettle:
     check_queue(payload.namespace, payload.key)
     reader = Reader(payload.value)
     count = reader.u32()
     check_range("number of reports", count, least=0, most=QUEUE_SEQUENCES_MAX)
-    items = tuple(_read_item(reader) for _ in range(count))
+    items = tuple([_read_item(reader) for _ in range(count)])
     reader.finish()
     return build(QueueSettle, (payload.namespace, payload.key, items))
 
 
 def _read_item(reader: Reader) -> SettledMessage:
-    sequence, token, outcome = reader.u64(), reader.u32(), check_outcome(reader.u8())
-    return build(SettledMessage, (sequence, token, outcome, reader.optional_u32()))
+    sequence, token, outcome = reader.integers(_REPORT)
+    return build(SettledMessage, (sequence, token, check_outcome(outcome), reader.optional_u32()))
 
 
 def _encode_settle(settle: QueueSettle) -> Payload:

@@ -13,7 +13,7 @@ from struct import Struct
 from typing import Final, TypeAlias
 
 from flo.wire.codec import tlv
-from flo.wire.errors import LocalProtocolError, refused
+from flo.wire.errors import LocalProtocolError, refused, too_wide
 from flo.wire.fields import Reader, b16, b32, optional_u32, u16, u32
 from flo.wire.limits import (
     APPEND_RECORDS_MAX,
@@ -41,6 +41,10 @@ ID: Final = Struct("<QQ")
 _ID_IN_OPTION: Final = Struct(">QQ")
 # Without the presence byte of the name, which follows.
 _RECORD_HEAD: Final = Struct("<QqBI")
+_pack_record_head: Final = _RECORD_HEAD.pack
+_pack_u32: Final = Struct("<I").pack
+_pack_laneless: Final = Struct("<Ix").pack
+_NO_HEADERS: Final = bytes(4)
 U8: Final = Struct("<B")
 U16: Final = Struct("<H")
 U32: Final = Struct("<I")
@@ -192,7 +196,7 @@ def write_batch(items: tuple[StreamItem, ...]) -> bytes:
 
 
 def read_records(reader: Reader, tier_max: int) -> tuple[StreamRecord, ...]:
-    return tuple(_read_record(reader, tier_max) for _ in range(reader.u32()))
+    return tuple([_read_record(reader, tier_max) for _ in range(reader.u32())])
 
 
 def _read_record(reader: Reader, tier_max: int) -> StreamRecord:
@@ -200,18 +204,26 @@ def _read_record(reader: Reader, tier_max: int) -> StreamRecord:
     check_range("tier of a record", tier, least=0, most=tier_max)
     stream = reader.b32() if reader.flag() else b""
     payload = reader.b32()
-    headers: Headers = tuple((reader.b32(), reader.b32()) for _ in range(reader.u32()))
-    return StreamRecord(StreamId(timestamp_ms, sequence), payload, headers, partition, tier, stream)
+    count = reader.u32()
+    headers: Headers = tuple((reader.b32(), reader.b32()) for _ in range(count)) if count else ()
+    of = build(StreamId, (timestamp_ms, sequence))
+    return build(StreamRecord, (of, payload, headers, partition, tier, stream, 0, None))
 
 
 def write_records(records: tuple[StreamRecord, ...], tier_max: int) -> bytes:
     parts = [u32(len(records))]
+    named, name = b"", b"\x00"
     for (timestamp_ms, sequence), payload, headers, partition, tier, stream, _, _ in records:
         if tier > tier_max:
             raise LocalProtocolError(f"tier {tier} of a record: at most {tier_max} can be said")
-        head = pack(_RECORD_HEAD, sequence, timestamp_ms, tier, partition)
-        name = b"\x01" + b32(stream) if stream else b"\x00"
-        parts += (head + name + u32(len(payload)), payload, u32(len(headers)))
+        if stream != named:
+            named, name = stream, b"\x01" + b32(stream) if stream else b"\x00"
+        try:
+            head = _pack_record_head(sequence, timestamp_ms, tier, partition)
+            parts += (head, name, _pack_u32(len(payload)), payload)
+        except struct.error as error:
+            raise too_wide(error) from error
+        parts.append(u32(len(headers)) if headers else _NO_HEADERS)
         for header, text in headers:
             parts += (b32(header), b32(text))
     return b"".join(parts)
@@ -222,10 +234,17 @@ def read_deliveries(reader: Reader, records: tuple[StreamRecord, ...]) -> tuple[
     if not reader.left:
         return records
     return tuple(
-        record._replace(token=reader.u32(), lane=reader.optional_u32()) for record in records
+        [build(StreamRecord, (*each[:6], reader.u32(), reader.optional_u32())) for each in records]
     )
 
 
 def write_deliveries(records: tuple[StreamRecord, ...]) -> bytes:
     """Encodes the fields that belong to the delivery of a record, not to the record."""
-    return b"".join([u32(record.token) + optional_u32(record.lane) for record in records])
+    parts: list[bytes] = []
+    try:
+        for record in records:
+            token, lane = record.token, record.lane
+            parts.append(_pack_laneless(token) if lane is None else u32(token) + optional_u32(lane))
+    except struct.error as error:
+        raise too_wide(error) from error
+    return b"".join(parts)

@@ -15,11 +15,12 @@ They are in v1 frames. Key: the stream.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from struct import Struct
+from typing import TYPE_CHECKING, Final
 
 from flo.wire.codec.base import Codec
 from flo.wire.codec.payload import Payload
-from flo.wire.fields import Reader, b16, optional_u32, u8, u32, u64
+from flo.wire.fields import Reader, b16, optional_u32, u32, u64
 from flo.wire.limits import GROUP_IDS_MAX, check_range
 from flo.wire.messages.group import (
     Claimed,
@@ -40,12 +41,15 @@ from flo.wire.messages.outcomes import (
     write_retries,
 )
 from flo.wire.messages.queue import Purged
+from flo.wire.messages.stream import StreamId
 from flo.wire.stream.fields import ID, check_name, limit_of, pack, read_id, read_ids, write_ids
 from flo.wire.stream.group import CLAIM_V1, decode_done, encode_done, read_group
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo.wire.messages.core import Body, Done
+
+_REPORT: Final = Struct("<QQIB")
 
 
 def _decode_settle(payload: Payload, _value_bytes_max: int) -> GroupSettle:
@@ -55,20 +59,21 @@ def _decode_settle(payload: Payload, _value_bytes_max: int) -> GroupSettle:
         check_name("consumer name", consumer)
     count = reader.u32()
     check_range("number of reports", count, least=0, most=GROUP_IDS_MAX)
-    items = tuple(_read_item(reader) for _ in range(count))
+    items = tuple([_read_item(reader) for _ in range(count)])
     reader.finish()
     return build(GroupSettle, (namespace, stream, group, consumer, items))
 
 
 def _read_item(reader: Reader) -> SettledRecord:
-    place, token, outcome = read_id(reader), reader.u32(), check_outcome(reader.u8())
-    return build(SettledRecord, (place, token, outcome, reader.optional_u32()))
+    timestamp_ms, sequence, token, outcome = reader.integers(_REPORT)
+    place = build(StreamId, (timestamp_ms, sequence))
+    return build(SettledRecord, (place, token, check_outcome(outcome), reader.optional_u32()))
 
 
 def _encode_settle(settle: GroupSettle) -> Payload:
     parts = [b16(settle.group), b16(settle.consumer), u32(len(settle.items))]
     for place, token, outcome, ms in settle.items:
-        parts += (pack(ID, *place), u32(token), u8(outcome), optional_u32(ms))
+        parts += (pack(_REPORT, *place, token, outcome), optional_u32(ms))
     return Payload(settle.namespace, settle.stream, b"".join(parts))
 
 
