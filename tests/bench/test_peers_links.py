@@ -13,7 +13,7 @@ from bench.peers import amqp, http2
 from bench.peers.amqp_links import ConfirmLink, ConsumeLink, Deliveries
 from bench.peers.call_link import CallLink, Method
 from bench.peers.closed_loop import Link, LostError, close, connect, drive, send_all, shares
-from bench.peers.nats_links import GroupLink, RequestReplyLink
+from bench.peers.nats_links import GroupLink, RequestReplyLink, SinglesLink
 from bench.peers.redis_links import CommandLink
 from bench.peers.redis_links import GroupLink as RedisGroupLink
 from bench.peers.resp import encode
@@ -170,6 +170,22 @@ async def test_a_batch_of_nats_is_pulled_acknowledged_and_confirmed() -> None:
     assert isinstance(link.error, RanDryError)
 
 
+async def test_single_records_of_nats_have_a_pull_each() -> None:
+    link = SinglesLink(Sample(), b"bench.group")
+    wire = wired(link)
+    wire.take()
+    link.begin(2)
+    pull = (
+        b'PUB $JS.API.CONSUMER.MSG.NEXT.bench.group %s0 32\r\n{"batch":1,"expires":2000000000}\r\n'
+    ) % link.inbox
+    assert wire.take() == 2 * pull
+    link.data_received(b"MSG bench.records 1 $JS.ACK.1 1\r\nx\r\n")
+    assert wire.take() == b"PUB $JS.ACK.1 %s1 4\r\n+ACK\r\n" % link.inbox
+    link.data_received(b"MSG %s1 1 0\r\n\r\n" % link.inbox)
+    assert wire.take() == pull
+    assert len(link.sample.latencies) == 1
+
+
 def set_up(link: ConfirmLink | ConsumeLink) -> Wire:
     wire = wired(link)
     assert wire.take() == amqp.PREAMBLE
@@ -221,6 +237,15 @@ async def test_deliveries_are_acknowledged_when_they_are_whole() -> None:
     assert len(link.sample.latencies) == 1
     link.data_received(message)
     assert isinstance(link.error, RanDryError)
+
+
+async def test_single_deliveries_have_a_consumer_each() -> None:
+    link = ConsumeLink(Sample(), b"bench", Deliveries(9), singly=True)
+    wire = set_up(link)
+    link.begin(3)
+    (limit, *consumers), _ = amqp.cut_frames(wire.take())
+    assert limit.payload.endswith(amqp.short(1) + b"\x00")
+    assert [amqp.method_of(frame) for frame in consumers] == [amqp.BASIC_CONSUME] * 3
 
 
 async def test_rabbitmq_tells_why_it_closes() -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from bench.load.frames import NAMESPACE
 from bench.load.operations import OPERATIONS
-from bench.load.takes import Taker, Taking
+from bench.load.takes import Taker, Taking, batch_sizes
 from bench.load.window import Sample
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import Body, Result
@@ -67,3 +67,20 @@ def test_requests_that_go_together_wait_for_both_answers() -> None:
     assert taker.taken(answer, 0, 6.0) == b""
     assert taker.refused(7.0) == both
     assert (sample.latencies, sample.errors) == ([1.0, 3.0], 1)
+
+
+def test_each_record_of_a_batch_is_an_operation() -> None:
+    sample = Sample()
+    taker = taker_of("pull", sample)
+    taker.begin(1.0)
+    assert taker.taken(encoded(READ, RECORDS), 0, 2.0) == frame(9, GROUP_ACK)
+    assert taker.answered(4.0) == frame(8, READ)
+    assert sample.latencies == [3.0] * len(IDS)
+
+
+@pytest.mark.parametrize(
+    ("outstanding", "sizes"),
+    [(1, [1]), (6, [2, 2, 1, 1]), (64, [16] * 4), (512, [64] * 8), (1000, [100] * 10)],
+)
+def test_a_few_consumers_share_what_is_outstanding(outstanding: int, sizes: list[int]) -> None:
+    assert batch_sizes(outstanding) == sizes

@@ -20,7 +20,15 @@ from struct import Struct
 from typing import Final
 
 from cluster.primitives.group import rows as rows
-from cluster.primitives.group.rows import DUE, EXCLUSIVE, FIRST_TOKEN, KEY_SHARED, LEASED, NO_SLOT, Entry
+from cluster.primitives.group.rows import (
+    DUE,
+    EXCLUSIVE,
+    FIRST_TOKEN,
+    KEY_SHARED,
+    LEASED,
+    NO_SLOT,
+    Entry,
+)
 from cluster.primitives.group.work import DEAD_LETTERS_MAX, GroupWork
 from cluster.primitives.stream.pages import Room
 from cluster.primitives.stream.reads import PAGE_BYTES_MAX

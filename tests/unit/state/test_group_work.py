@@ -153,3 +153,24 @@ def test_redis_commands_change_a_group_that_is_open(between, following):
     bench.audit()
     with bench.read() as txn:
         audit_streams(txn)
+
+
+@interpreted_only("it replaces parts of the server")
+def test_a_lease_that_is_renewed_at_once_needs_no_row(monkeypatch):
+    bench = filled(2)
+    inserts = count_calls(monkeypatch, Overlay, "insert")
+    ids = [(START_MS, sequence) for sequence in taken(bench, 2)]
+    bench.run(kit.settle(*[kit.report(of, 1, Outcome.HELD, 70) for of in ids]))
+    bench.run(kit.ack(ids[0]))
+    assert not inserts
+    bench.run(at_ms=70)
+    assert taken(bench, 2) == [1]
+
+
+@interpreted_only("it replaces parts of the server")
+def test_the_records_of_a_read_share_one_entry():
+    bench = filled(5)
+    taken(bench, 5)
+    (entries,) = bench.replica._machine.context.fresh_entries._by_group.values()
+    assert len(entries) == 5
+    assert len(set(map(id, entries.values()))) == 1
