@@ -235,7 +235,10 @@ class NodeCore:
         registry, access = self._parts.members.registry, self._parts.access
         if registry is None or access is None:
             raise AssertionError("only simulations have no control partition")
-        reception = Reception(topology, self._data.directory, registry, access, handler.linked)
+        directory, machine = self._data.directory, self.config.machine
+        reception = Reception(
+            topology, directory, registry, access, handler.linked, machine=machine
+        )
         self._network.on_guest = reception.receive
         self._identity = IdentityKeeper(
             self._data.directory, self._parts.dispatcher, self._parts.groups, self._executors[0]

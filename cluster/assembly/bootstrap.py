@@ -4,6 +4,7 @@ import asyncio
 import logging
 import os
 from contextlib import closing, suppress
+from dataclasses import replace
 from typing import Final
 
 from cluster.config.node import NodeConfig
@@ -55,7 +56,8 @@ async def join(config: NodeConfig) -> None:
 
 
 def open_directory(config: NodeConfig) -> tuple[NodeConfig, DataDirectory]:
-    """Opens a node's directory, or creates that of a founder; see `settled`.
+    """Opens a node's directory, or creates that of a founder; see `settled`. The limits that it
+    returns are this member's share.
 
     Raises DataDirectoryError, PlacementError and NodeRemovedError.
     """
@@ -64,7 +66,7 @@ def open_directory(config: NodeConfig) -> tuple[NodeConfig, DataDirectory]:
             f"{config.data_dir} is not completely restored: let `flo restore` finish, or run the"
             " same command again"
         )
-    own, founds = settled(config)
+    own, founds = settled(_with_own_share(config))
     partition_count, replication = config._given
     parameters = FoundingParameters(
         members=config.members,
@@ -78,6 +80,12 @@ def open_directory(config: NodeConfig) -> tuple[NodeConfig, DataDirectory]:
         directory.close()
         raise NodeRemovedError(removed_message(own.node_id))
     return own, directory
+
+
+def _with_own_share(config: NodeConfig) -> NodeConfig:
+    if config.member_count == 1:
+        return config
+    return replace(config, limits=config.limits.share(config.member_count, config.wal))
 
 
 def settled(config: NodeConfig) -> tuple[NodeConfig, bool]:
@@ -156,7 +164,11 @@ class _Asking:
         self._identity = Identity(
             "00" * 16, incarnation, GUEST, NEWEST, str(config.client_address), is_founder=False
         )
-        self._question = Applicant(own.node_id, own.address, config.own_zone).to_message()
+        # A machine with one member needs no name, and so no new level.
+        machine = config.machine if config.member or config.member_count > 1 else ""
+        self._question = Applicant(
+            own.node_id, own.address, config.own_zone, machine, config.member, config.member_count
+        ).to_message()
         self._hang_ups = dict.fromkeys(self._addresses, 0)
         self._told: dict[Address, tuple[str, float]] = {}
 

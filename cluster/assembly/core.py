@@ -189,6 +189,7 @@ class Assembly:
             executor=devices.checkpoint_executor or devices.snapshot_executor,
             call_soon_threadsafe=devices.call_soon_threadsafe,
             on_failure=self._on_failure,
+            member_count=config.member_count,
         )
         self.compaction = Compaction(
             wal=data.wal,
@@ -202,6 +203,7 @@ class Assembly:
             on_failure=self._on_failure,
             log_bytes_max=config.limits.log_bytes_max,
             free_bytes=partial(free_bytes, config.data_dir),
+            member_count=config.member_count,
         )
 
     def _serve(self) -> Admission:
@@ -267,6 +269,7 @@ class Assembly:
             handler=self._handler,
             audit=None if keys is None else keys.audit,
             zone=config.own_zone,
+            machine=config.machine,
             on_failure=self._on_failure,
         )
         self.broadcast = self._handler.broadcast

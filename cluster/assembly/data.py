@@ -73,7 +73,7 @@ _MAPS_BYTES = 1 << 45
 A map is never resized."""
 _CONTROL_MAP_BYTES = 1 << 35
 _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
-"""Limit of applied changes kept in memory, shared by all partitions, and the minimum for each."""
+"""Limit of applied changes in memory, for all replicas of a machine, and the minimum for each."""
 
 
 class NodeData:
@@ -99,8 +99,7 @@ class NodeData:
             raise StartError(str(refused)) from refused
         self._partition_count = count = self.directory.founding.partition_count
         self._map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // count)
-        share = _UNSTORED_BYTES_MAX // count
-        self._unstored_bytes_max = min(max(_UNSTORED_BYTES_LEAST, share), UNSTORED_BYTES_MAX)
+        self._paces: dict[int, StorePace] = {}
         self._rest = Rest()
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
@@ -198,6 +197,8 @@ class NodeData:
         replica, store = self.replicas.pop(number, None), self._stores.pop(number, None)
         self.snapshots.pop(number, None)
         self._moved.discard(number)
+        self._paces.pop(number, None)
+        self._share_unstored()
         if replica is not None:
             replica.abandon()
 
@@ -210,6 +211,14 @@ class NodeData:
                     sync_path(folder.parent)
 
         return delete
+
+    def _share_unstored(self) -> None:
+        """The control partition is written too rarely to count."""
+        paces = self._paces.copy()  # Another thread may create a replica.
+        count = self.config.member_count * max(1, len(paces) - (CONTROL in paces))
+        share = min(max(_UNSTORED_BYTES_LEAST, _UNSTORED_BYTES_MAX // count), UNSTORED_BYTES_MAX)
+        for pace in paces.values():
+            pace.limit_to(share)
 
     def _add(self, number: int) -> None:
         try:
@@ -437,7 +446,11 @@ class NodeData:
                 )
                 self._stores[number] = store
                 machine = new_machine(partition=number, partition_count=self._partition_count)
-                pace = StorePace(self._unstored_bytes_max, SystemClock(), self._rest)
+                store.read_ahead.member_count = self.config.member_count
+                pace = self._paces[number] = StorePace(
+                    UNSTORED_BYTES_MAX, SystemClock(), self._rest
+                )
+                self._share_unstored()
                 replica = Replica(store, machine, pace=pace)
                 if has_checkpoint(path):
                     store.checkpoints.index = replica.stored_index

@@ -43,6 +43,7 @@ class Members:
         handler: NodePeerHandler,
         audit: Audit | None,
         zone: str,
+        machine: str,
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._topology = topology
@@ -73,7 +74,7 @@ class Members:
                 audit=audit,
                 open_control=parts.want_control,
             )
-            self._steward = Steward(topology, parts.groups, self.registry, zone)
+            self._steward = Steward(topology, parts.groups, self.registry, zone, machine)
         handler.configurations.network = devices.network
         handler.on_refusal = self._refused
         topology.on_document.append(self._adopted)
@@ -118,6 +119,8 @@ class Members:
         parts.upgrade.node_ids = tuple(document.nodes)
         parts.upgrade.wanted, parts.upgrade.is_held = document.level, document.is_held
         parts.leadership.draining = topology.draining
+        parts.leadership.siblings = document.siblings(topology.node_id)
+        parts.clocks.machine_ids = document.machine_ids()
         if parts.access is not None:
             parts.access.peers = tuple([at for at in document.nodes if at != topology.node_id])
 

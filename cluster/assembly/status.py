@@ -216,9 +216,9 @@ class NodeDescription:
         differ_s = self._reports.releases_differ_s(self._version)
         records = topology.document.nodes
         nodes = [
-            each._replace(state=records[each.node].state, zone=records[each.node].zone)
+            each._replace(state=record.state, zone=record.zone, machine=record.machine)
             for each in nodes
-            if each.node in records
+            if (record := records.get(each.node)) is not None
         ]
         return knowledge.Known(nodes, partitions, differ_s, self.plan())
 
@@ -302,6 +302,7 @@ class NodeDescription:
         return {
             "id": member.node_id,
             "zone": member.zone,
+            "machine": self._topology.document.nodes[member.node_id].machine,
             "state": self._topology.document.nodes[member.node_id].state,
             # The best guess, if it has moved since this node started.
             "peer_address": str(self._topology.addresses_of(member.node_id)[0]),

@@ -1,6 +1,6 @@
 """The limits of a node."""
 
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 
 from cluster.errors import ConfigError
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
@@ -77,6 +77,17 @@ class Limits:
                 raise ConfigError(
                     f"{name} ({value}) must not exceed {most}, half of what {holder} holds", name
                 )
+
+    def share(self, member_count: int, wal: WalConfig) -> "Limits":
+        """Those of one member of a machine: a share of each budget, which still holds the largest
+        request or answer, and two segments of the log."""
+        return replace(
+            self,
+            requests_bytes_max=max(1, self.requests_bytes_max // member_count),
+            answers_bytes_max=max(self.answer_bytes_max, self.answers_bytes_max // member_count),
+            calls_bytes_max=max(self.value_bytes_max, self.calls_bytes_max // member_count),
+            log_bytes_max=max(2 * wal.segment_bytes, self.log_bytes_max // member_count),
+        )
 
     def check_order(self, lower: str, upper: str) -> None:
         """Raises ConfigError when the first limit is above the second."""

@@ -20,8 +20,11 @@ def id_of_joined(document: Document, incarnation: str) -> int:
     return next((at for at, each in document.nodes.items() if each.incarnation == incarnation), 0)
 
 
-def join(document: Document, record: NodeRecord, away: Collection[int] = ()) -> Document:
-    """Gives a new node the next id."""
+def join(
+    document: Document, record: NodeRecord, away: Collection[int] = (), member_count: int = 1
+) -> Document:
+    """Gives a new node the next id, and the zone of its machine. Data moves only when that has
+    `member_count` members, so that it moves once."""
     if record.incarnation and id_of_joined(document, record.incarnation):
         return document
     _check_zone(record.zone)
@@ -34,28 +37,41 @@ def join(document: Document, record: NodeRecord, away: Collection[int] = ()) -> 
         raise ChangeRefused(
             f"all node ids up to {NODE_ID_MAX} are used: make a new cluster with `flo restore`"
         )
-    nodes = {**document.nodes, document.next_id: record}
-    return planned(document._replace(nodes=nodes, next_id=document.next_id + 1), away)
+    node_id = document.next_id
+    after = _with(document, node_id, record)._replace(next_id=node_id + 1)
+    siblings = after.siblings(node_id)
+    after = _with(after, node_id, record._replace(zone=after.nodes[siblings[0]].zone))
+    if sum([after.nodes[node].state != LEAVING for node in siblings]) < member_count:
+        return _with_control(after, (*after.plan[CONTROL].nodes, node_id))
+    # Those that have just joined are still starting.
+    holders = {node for at, each in after.plan.items() if at != CONTROL for node in each.nodes}
+    return planned(after, [node for node in away if node in holders or node not in siblings])
 
 
-def remove(document: Document, node_id: int, away: Collection[int] = ()) -> Document:
-    """Lets a node leave; `forget` ends that."""
-    if document.is_removed(node_id) or _record(document, node_id).state == LEAVING:
+def remove(
+    document: Document, node_id: int, away: Collection[int] = (), *, machine: bool = False
+) -> Document:
+    """Lets a node leave, or its whole `machine`; `forget` ends that."""
+    if document.is_removed(node_id):
         return document
-    left = _staying(document) - 1
+    after = document
+    for node in document.siblings(node_id) if machine else (node_id,):
+        after = _with(after, node, _record(after, node)._replace(state=LEAVING))
+    if after == document:
+        return document
+    left, unit = _staying(after), _unit(document)
+    who = f"the machine of node {node_id}" if machine and unit == "machine" else f"node {node_id}"
     if not left:
         raise ChangeRefused(
-            f"node {node_id} is the last node: add another one first, with `flo node --join`"
+            f"{who} is the last {unit}: add another one first, with `flo node --join`"
         )
-    if left < document.replication:
-        nodes = "1 node" if left == 1 else f"{left} nodes"
+    if left < document.replication and left < _staying(document):
         raise ChangeRefused(
-            f"without node {node_id}, {nodes} would be left for {document.replication} replicas:"
-            " add a node first, with `flo node --join`, or run"
+            f"without {who}, {left} {unit}{'s' * (left > 1)} would be left for"
+            f" {document.replication} replicas: add a {unit} first, with `flo node --join`, or run"
             f" `flo cluster set replication={min(left, REPLICATION_MAX)}`"
         )
-    leaving = _record(document, node_id)._replace(state=LEAVING)
-    return planned(_with(document, node_id, leaving), away)
+    return planned(after, away)
 
 
 def forget(document: Document, node_id: int) -> Document:
@@ -63,27 +79,36 @@ def forget(document: Document, node_id: int) -> Document:
     if node_id not in document.nodes:
         return document
     nodes = {at: each for at, each in document.nodes.items() if at != node_id}
-    control = document.plan[CONTROL]
-    control = control._replace(nodes=tuple([at for at in control.nodes if at != node_id]))
-    plan = {**document.plan, CONTROL: control}
-    return document._replace(nodes=nodes, plan=plan, plan_version=document.plan_version + 1)
+    control = tuple([at for at in document.plan[CONTROL].nodes if at != node_id])
+    return _with_control(document._replace(nodes=nodes), control)
 
 
-def drain(document: Document, node_id: int, *, undo: bool = False) -> Document:
-    record = _record(document, node_id)
-    if record.state == LEAVING:
+def drain(
+    document: Document, node_id: int, *, undo: bool = False, machine: bool = False
+) -> Document:
+    if _record(document, node_id).state == LEAVING:
         raise ChangeRefused(f"node {node_id} is being removed: see `flo cluster status`")
-    return _with(document, node_id, record._replace(state=ACTIVE if undo else DRAINING))
+    for node in document.siblings(node_id) if machine else (node_id,):
+        record = document.nodes[node]
+        if record.state != LEAVING:
+            document = _with(document, node, record._replace(state=ACTIVE if undo else DRAINING))
+    return document
 
 
 def configure(
     document: Document, replication: int, zones: Mapping[int, str], away: Collection[int] = ()
 ) -> Document:
-    """Sets the replication, unless it is 0, and zones, with one new plan for all of it."""
+    """Sets the replication, unless it is 0, and zones, with one new plan for all of it. A zone is
+    set for the whole machine of its node."""
     after = document
     for node_id, zone in zones.items():
         _check_zone(zone)
-        after = _with(after, node_id, _record(after, node_id)._replace(zone=zone))
+        for node in document.siblings(node_id):
+            if zones.get(node, zone) != zone:
+                raise ChangeRefused(
+                    f"nodes {node_id} and {node} are on one machine: give them the same zone"
+                )
+            after = _with(after, node, _record(after, node)._replace(zone=zone))
     if replication not in (0, document.replication):
         _check_replication(document, replication)
         after = after._replace(replication=replication)
@@ -94,6 +119,20 @@ def set_zone(document: Document, node_id: int, zone: str, away: Collection[int] 
     return configure(document, 0, {node_id: zone}, away)
 
 
+def set_machine(document: Document, node_id: int, machine: str) -> Document:
+    """Names the machine of a node, with all its members. Machines never merge, so nothing moves."""
+    siblings = document.siblings(node_id)
+    for node, record in document.nodes.items():
+        if record.machine == machine and node not in siblings:
+            raise ChangeRefused(
+                f"node {node} is on another machine with the name {machine} of node {node_id}:"
+                " start that machine at its present address, or remove it"
+            )
+    for node in siblings:
+        document = _with(document, node, _record(document, node)._replace(machine=machine))
+    return document
+
+
 def set_address(document: Document, node_id: int, address: str) -> Document:
     return _with(document, node_id, _record(document, node_id)._replace(address=address))
 
@@ -102,9 +141,10 @@ def _check_replication(document: Document, replication: int) -> None:
     if not 1 <= replication <= REPLICATION_MAX:
         raise ChangeRefused(f"replication must be 1 to {REPLICATION_MAX}, not {replication}")
     if replication > _staying(document):
+        unit = _unit(document)
         raise ChangeRefused(
-            f"replication {replication} needs {replication} nodes, and the cluster has"
-            f" {_staying(document)}: add nodes first, with `flo node --join`"
+            f"replication {replication} needs {replication} {unit}s, and the cluster has"
+            f" {_staying(document)}: add {unit}s first, with `flo node --join`"
         )
 
 
@@ -115,7 +155,20 @@ def _check_zone(zone: str) -> None:
 
 
 def _staying(document: Document) -> int:
-    return sum([each.state != LEAVING for each in document.nodes.values()])
+    """The number of machines that stay."""
+    ids = document.machine_ids()
+    return len({ids[at] for at, each in document.nodes.items() if each.state != LEAVING})
+
+
+def _unit(document: Document) -> str:
+    """What replicas are counted by, for messages."""
+    return "machine" if any(each.machine for each in document.nodes.values()) else "node"
+
+
+def _with_control(document: Document, nodes: tuple[int, ...]) -> Document:
+    """With other replicas of the control partition, and the same voters."""
+    plan = {**document.plan, CONTROL: document.plan[CONTROL]._replace(nodes=nodes)}
+    return document._replace(plan=plan, plan_version=document.plan_version + 1)
 
 
 def _record(document: Document, node_id: int) -> NodeRecord:

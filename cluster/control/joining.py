@@ -1,6 +1,6 @@
 """What a joining node and the node that it asks tell each other (`cluster/peers/guests.py`).
 
-[JOIN, wanted id or 0, peer address, zone]
+[JOIN, wanted id or 0, peer address, zone, machine, member, member count]
 [WELCOME, JSON of `Welcome`] | [WAIT, why] | [REFUSED, why]
 """
 
@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from cluster.control.document import Document, document_of
 from cluster.control.founding import FoundingConfig
 from cluster.gate.grants import KeyTable, table_of_json
-from cluster.util.addresses import NODE_ID_MAX, Address, check_zone, parse_address
+from cluster.util.addresses import NODE_ID_MAX, Address, check_machine, check_zone, parse_address
 
 JOIN: Final = 1
 WELCOME: Final = 2
@@ -24,9 +24,14 @@ class Applicant(NamedTuple):
     """0 for any."""
     address: Address
     zone: str
+    machine: str = ""
+    member: int = 0
+    member_count: int = 1
+    """These three as in `NodeConfig`. Releases before 0.16.0 neither send nor read them."""
 
     def to_message(self) -> list[object]:
-        return [JOIN, self.node_id, str(self.address), self.zone]
+        on_machine = [self.machine, self.member, self.member_count] if self.machine else []
+        return [JOIN, self.node_id, str(self.address), self.zone, *on_machine]
 
 
 def applicant_of(message: list[object]) -> Applicant:
@@ -37,9 +42,18 @@ def applicant_of(message: list[object]) -> Applicant:
                 raise ValueError(f"node id {node_id} must be 1 to {NODE_ID_MAX}")
             if zone:
                 check_zone(zone)
-            return Applicant(node_id, parse_address(address), zone)
+            return _on_machine(Applicant(node_id, parse_address(address), zone), message[4:])
         case _:
             raise ValueError("a node that has not joined can only ask to join")
+
+
+def _on_machine(applicant: Applicant, rest: list[object]) -> Applicant:
+    match rest:
+        case [str(machine), int(member), int(count), *_] if machine:
+            check_machine(machine)
+            return applicant._replace(machine=machine, member=member, member_count=count)
+        case _:
+            return applicant
 
 
 class Welcome(NamedTuple):

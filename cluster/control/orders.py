@@ -11,6 +11,12 @@ from cluster.levels import release_of
 from flo.wire.messages import member as wire
 
 _LISTED_MAX: Final = 5
+FOR_ONE_NODE: Final = {
+    wire.REMOVE_MACHINE: wire.REMOVE,
+    wire.DRAIN_MACHINE: wire.DRAIN,
+    wire.UNDRAIN_MACHINE: wire.UNDRAIN,
+}
+"""The kind of change that each kind for a machine makes to its members."""
 
 
 class Scene(NamedTuple):
@@ -34,18 +40,19 @@ class Scene(NamedTuple):
 
 def carry_out(document: Document, order: wire.MembersChange, scene: Scene) -> Document:
     """Raises ChangeRefused."""
-    action, away = order.kind, frozenset(scene.away(document))
+    action, away = FOR_ONE_NODE.get(order.kind, order.kind), frozenset(scene.away(document))
+    machine = action != order.kind
     if action in (wire.HOLD, wire.RESUME):
         return document._replace(is_held=action == wire.HOLD)
     if action in (wire.UPGRADE, wire.FORCE_UPGRADE):
         return _upgrade(document, scene, is_forced=action == wire.FORCE_UPGRADE)
     if action in (wire.DRAIN, wire.UNDRAIN):
-        after = changes.drain(document, order.node, undo=action == wire.UNDRAIN)
+        after = changes.drain(document, order.node, undo=action == wire.UNDRAIN, machine=machine)
         if action == wire.DRAIN and after != document:
-            _check_heirs(after, order.node, away)
+            _check_heirs(after, after.siblings(order.node) if machine else (order.node,), away)
         return after
     if action == wire.REMOVE:
-        after = changes.remove(document, order.node, away)
+        after = changes.remove(document, order.node, away, machine=machine)
     elif action == wire.SET:
         zones = {node: zone.decode(errors="surrogateescape") for node, zone in order.zones}
         after = changes.configure(document, order.replication, zones, away)
@@ -105,7 +112,12 @@ def _notes_on_voters(before: Document, after: Document, order: wire.MembersChang
             f"only node {control.nodes[0]} votes in the control partition: members and API keys"
             " cannot change while it is down"
         )
-    if voting % 2 == 0 and order.kind in (wire.SET, wire.REBALANCE, wire.REMOVE):
+    if voting % 2 == 0 and order.kind in (
+        wire.SET,
+        wire.REBALANCE,
+        wire.REMOVE,
+        wire.REMOVE_MACHINE,
+    ):
         found.append(
             f"all {count} replicas of each partition keep voting, as they have since bootstrap;"
             f" with replication={count + 1} it would bear the loss of one node more"
@@ -133,18 +145,19 @@ def _upgrade(document: Document, scene: Scene, *, is_forced: bool) -> Document:
     return document._replace(level=level, is_held=False)
 
 
-def _check_heirs(after: Document, node_id: int, away: Collection[int]) -> None:
+def _check_heirs(after: Document, drained: Collection[int], away: Collection[int]) -> None:
     """A draining node can only hand over to a voter that is there, and does not drain itself."""
     heirs = {at for at, each in after.nodes.items() if each.state == ACTIVE and at not in away}
     stuck = [
         number
         for number, each in after.plan.items()
-        if node_id in each.voters and heirs.isdisjoint(each.voters)
+        if any(node in drained for node in each.voters) and heirs.isdisjoint(each.voters)
     ]
     if not stuck:
         return
-    others = sorted({node for number in stuck for node in after.plan[number].voters} - {node_id})
-    remedy = "give the cluster three nodes and `flo cluster set replication=3` first"
+    others = sorted({node for number in stuck for node in after.plan[number].voters} - set(drained))
+    units = "machines" if any(each.machine for each in after.nodes.values()) else "nodes"
+    remedy = f"give the cluster three {units} and `flo cluster set replication=3` first"
     if others:
         remedy = f"first start {_named('node', others)}, or end a drain with `--undo`"
     raise ChangeRefused(f"no other node could lead {_partitions(stuck)}: {remedy}")

@@ -1,8 +1,12 @@
 """The plan: which nodes should hold each partition, computed from the present one.
 
-Rules, in order of priority: the replicas of a partition are spread over the zones as evenly as the
-zones allow; nodes that are away get nothing new; all nodes hold equally many replicas, and are the
-preferred leader equally often; whatever can stay as it is, stays.
+Rules, in order of priority: the replicas of a partition are on different machines, and spread over
+the zones as evenly as the zones allow; nodes that are away get nothing new; all machines hold
+equally many replicas, and have the preferred leader equally often; so do the members of each
+machine; whatever can stay as it is, stays.
+
+Replicas, voters and leaders are chosen as if each machine were one node. Then `machines.py` gives
+each replica to a member.
 """
 
 from collections import Counter
@@ -11,6 +15,7 @@ from typing import Final
 
 from cluster.control.balance import evening_moves, lowest
 from cluster.control.document import CONTROL, LEAVING, Document, Placement
+from cluster.control.machines import Machines
 
 CONTROL_VOTERS_MAX: Final = 5
 _SCATTER: Final = 40_503
@@ -22,15 +27,18 @@ def planned(document: Document, away: Collection[int] = ()) -> Document:
 
     Nodes that are `away` keep what they have, but are the first to go if fewer are needed.
     """
-    zones = {at: each.zone for at, each in document.nodes.items() if each.state != LEAVING}
-    before = [document.plan[number] for number in range(document.partition_count)]
+    machines = Machines(document, away)
+    zones, away = machines.zones, machines.away
+    present = [document.plan[number] for number in range(document.partition_count)]
+    before = [machines.merged(each) for each in present]
     count = min(document.replication, len(zones))
     # Only a founding makes an even number of voters. It lasts as long as the number of replicas,
     # since one voter fewer would acknowledge writes that fewer disks have.
     voter_count = before[0].voter_count if len(before[0].nodes) == count else _odd(count)
     sets = _Replicas(zones, before, away).spread(count)
-    plan = dict(enumerate(_Leaders(zones, before, away, voter_count).rank(sets)))
-    plan[CONTROL] = _control(document, zones, away)
+    ranked = _Leaders(zones, before, away, voter_count).rank(sets)
+    plan = dict(enumerate(machines.assigned(ranked, present)))
+    plan[CONTROL] = _control(document, machines)
     if plan == document.plan:
         return document
     return document._replace(plan=plan, plan_version=document.plan_version + 1)
@@ -261,15 +269,19 @@ def _voters(
     return [node for node in nodes if node in chosen]
 
 
-def _control(document: Document, zones: dict[int, str], away: Collection[int]) -> Placement:
-    """Every node has a replica; a leaving one needs it to learn of its removal."""
+def _control(document: Document, machines: Machines) -> Placement:
+    """Every node has a replica; a leaving one needs it to learn of its removal. At most one member
+    of each machine votes."""
     before = document.plan[CONTROL]
     everybody = [
         at for at in dict.fromkeys([*before.nodes, *document.nodes]) if at in document.nodes
     ]
-    staying = [node for node in everybody if node in zones]
-    count = _odd(min(len(staying), CONTROL_VOTERS_MAX))
-    if set(staying) == set(before.voters):
+    staying = [node for node in everybody if document.nodes[node].state != LEAVING]
+    zones = {node: document.nodes[node].zone for node in staying}
+    chosen = machines.one_of_each(before.voters)
+    eligible = [node for node in staying if node in chosen]
+    count = _odd(min(len(eligible), CONTROL_VOTERS_MAX))
+    if set(eligible) == set(before.voters):
         count = before.voter_count  # As it was founded.
-    voters = _voters(staying, before, count, zones, away)
+    voters = _voters(eligible, before, count, zones, machines.away_nodes)
     return Placement(tuple(dict.fromkeys([*voters, *staying, *everybody])), count)

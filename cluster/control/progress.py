@@ -4,7 +4,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from cluster.control.document import CONTROL, LEAVING, Document
-from cluster.findings.moves import Crowded, Move, NeededZone, Plan
+from cluster.findings.moves import Crowded, Move, NeededMachine, NeededZone, Plan
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
@@ -22,6 +22,7 @@ def present_plan(topology: "Topology") -> Plan:
         _crowded(topology),
         topology.groups[CONTROL],
         needed_zones(document),
+        needed_machines(document),
     )
 
 
@@ -58,3 +59,16 @@ def needed_zones(document: Document) -> tuple[NeededZone, ...]:
             if 2 * count >= len(voters):
                 found.setdefault(zone, []).append(number)
     return tuple([NeededZone(zone, tuple(found[zone])) for zone in sorted(found)])
+
+
+def needed_machines(document: Document) -> tuple[NeededMachine, ...]:
+    """Only if a machine has several members: the number of nodes then suggests more safety than
+    there is."""
+    ids = document.machine_ids()
+    found: dict[int, list[int]] = {}
+    for number in sorted(document.plan) if len(set(ids.values())) < len(ids) else []:
+        voters = document.plan[number].voters
+        for machine, count in Counter([ids[node] for node in voters]).items():
+            if 2 * count >= len(voters):
+                found.setdefault(machine, []).append(number)
+    return tuple([NeededMachine(document.siblings(at), tuple(found[at])) for at in sorted(found)])

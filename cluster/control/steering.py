@@ -121,7 +121,7 @@ class Steering:
         # An earlier leader may have known a later plan.
         if not group.may_reconfigure or document.plan_version < current.plan:
             return
-        goal = _goal(group, placement)
+        goal = _goal(group, placement, self._topology.machines)
         answering = _answering(group)
         fit = {each for each in answering if _has_caught_up(group, each, mark)}
         there = {each.node for each in fit if each in goal.replicas}
@@ -134,7 +134,9 @@ class Steering:
             self._leave(number, group, goal, fit, is_copying=is_copying)
         elif partition.replica.level >= MEMBERS and not partition.is_held:
             marks = self._moving[number]
-            if _needs_every_disk(current, step, fit) and marks.repeated_at != current.entry:
+            is_doubling = len(goal.doubled(step.voters)) > len(goal.doubled(current.voters))
+            is_risky = is_doubling or _needs_every_disk(current, step, fit)
+            if is_risky and marks.repeated_at != current.entry:
                 # A replica is fit for a while after its disk is lost, but not without this entry.
                 step, marks.repeated_at = (
                     Step(current.voters, current.learners),
@@ -169,7 +171,7 @@ class Steering:
             self._hand_over(number, heirs[0])
 
 
-def _goal(group: RaftGroup, placement: Placement) -> Goal:
+def _goal(group: RaftGroup, placement: Placement, machines: tuple[tuple[int, ...], ...]) -> Goal:
     """A node that does not answer keeps the newest replica that the configuration names."""
     current, own = group.members.current, group.members.own
     numbers = {each.node: each.number for each in current.voters + current.learners}
@@ -179,7 +181,7 @@ def _goal(group: RaftGroup, placement: Placement) -> Goal:
             numbers[node] = number
     replicas = tuple([ReplicaId(at, numbers[at]) for at in placement.nodes if at in numbers])
     voters = frozenset([each for each in replicas if each.node in placement.voters])
-    return Goal(replicas, voters, placement.voter_count)
+    return Goal(replicas, voters, placement.voter_count, machines)
 
 
 def _needs_every_disk(current: Configuration, step: Step, fit: set[ReplicaId]) -> bool:

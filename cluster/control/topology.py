@@ -60,6 +60,8 @@ class Topology:
         self.members: tuple[Member, ...] = ()
         self.draining: frozenset[NodeId] = frozenset()
         """The nodes that shall lead nothing, also those that are leaving."""
+        self.machines: tuple[tuple[NodeId, ...], ...] = ()
+        """The nodes of each machine that has several."""
         self._follow(document or self.document)
 
     @property
@@ -132,6 +134,8 @@ class Topology:
     def _follow(self, document: Document) -> None:
         self.document, nodes = document, document.nodes
         self.draining = frozenset([at for at, each in nodes.items() if each.state != ACTIVE])
+        machines = dict.fromkeys([document.siblings(node) for node in nodes])
+        self.machines = tuple([each for each in machines if len(each) > 1])
         found = {node: self.addresses_of(node) for node in nodes}
         self.members = tuple(
             [Member(node, each[0], nodes[node].zone) for node, each in found.items() if each]

@@ -311,6 +311,7 @@ class Node(NamedTuple):
     vitals: Vitals = Vitals()
     state: str = "active"
     zone: str = ""
+    machine: str = ""
 
 
 class Known(NamedTuple):
@@ -321,6 +322,14 @@ class Known(NamedTuple):
     releases_differ_s: float = 0.0
     """For how long nodes of different releases have been seen."""
     plan: Plan = Plan()
+
+    @property
+    def machines(self) -> list[list[Node]]:
+        """The nodes of each machine."""
+        found: dict[str | int, list[Node]] = {}
+        for each in self.nodes:
+            found.setdefault(each.machine or each.node, []).append(each)
+        return list(found.values())
 
     @property
     def leaving(self) -> list[int]:

@@ -35,13 +35,18 @@ def _way_to_spare(known: Known, partition: Partition) -> str:
 
 
 def _start_or_remove(known: Known, away: Sequence[int]) -> str:
-    staying = len(known.nodes) - len(known.leaving) - 1
-    first = "" if 0 < known.plan.replication <= staying else "add a node and "
-    return f"start {listed('node', away)}, or {first}run {_remove(away[0])}"
+    own = next((each for each in known.machines if away[0] in [e.node for e in each]), [])
+    is_whole = len(own) > 1 and all(each.away is not None for each in own)
+    gone = {*known.leaving, *([each.node for each in own] if is_whole else away[:1])}
+    staying = sum([any(each.node not in gone for each in nodes) for nodes in known.machines])
+    is_enough = 0 < known.plan.replication <= staying or (len(own) > 1 and not is_whole)
+    first = "" if is_enough else f"add a {'machine' if is_whole else 'node'} and "
+    return f"start {listed('node', away)}, or {first}run {_remove(away[0], machine=is_whole)}"
 
 
-def _remove(node: int) -> str:
-    return "`flo cluster remove NODE`".replace("NODE", str(node))
+def _remove(node: int, *, machine: bool) -> str:
+    command = "`flo cluster remove NODE --machine`" if machine else "`flo cluster remove NODE`"
+    return command.replace("NODE", str(node))
 
 
 def _are(nodes: Sequence[int]) -> str:
@@ -80,7 +85,11 @@ def _removals(known: Known, moves: Sequence[Move]) -> str:
 
 
 def _about_moves(moves: Sequence[Move], trouble: Trouble) -> Trouble:
-    numbers = [move.partition for move in moves if not move.is_control]
+    return _about_partitions([move.partition for move in moves], trouble)
+
+
+def _about_partitions(partitions: Sequence[int], trouble: Trouble) -> Trouble:
+    numbers = [number for number in partitions if number != CONTROL]
     if numbers:
         return about(numbers, trouble)
     return trouble._replace(sentence=f"the control partition: {trouble.sentence}")
@@ -126,12 +135,24 @@ def zones_needed(known: Known) -> list[Trouble]:
     found: list[Trouble] = []
     for needed in known.plan.needed_zones:
         nodes = tuple([each.node for each in staying if each.zone == needed.zone])
-        numbers = [number for number in needed.partitions if number != CONTROL]
         trouble = Trouble(f"the loss of zone {needed.zone} would leave no majority", advice, nodes)
-        if numbers:
-            found.append(about(numbers, trouble))
-        else:
-            found.append(trouble._replace(sentence=f"the control partition: {trouble.sentence}"))
+        found.append(_about_partitions(needed.partitions, trouble))
+    return found
+
+
+def machines_needed(known: Known) -> list[Trouble]:
+    staying = sum([any(e.node not in known.leaving for e in nodes) for nodes in known.machines])
+    steps = ["add machines until there are three"] if staying < 3 else []
+    if known.plan.replication < 3:
+        steps.append("run `flo cluster set replication=3`")
+    if known.plan.replication >= 3 and staying >= 3:
+        steps = ["start all members of each machine, then run `flo cluster rebalance`"]
+    found: list[Trouble] = []
+    for needed in known.plan.needed_machines:
+        nodes = listed("node", needed.nodes)
+        sentence = f"the loss of the machine of {nodes} would leave no majority"
+        trouble = Trouble(sentence, "; ".join(steps), needed.nodes)
+        found.append(_about_partitions(needed.partitions, trouble))
     return found
 
 

@@ -43,6 +43,13 @@ class NeededZone(NamedTuple):
     partitions: tuple[int, ...]
 
 
+class NeededMachine(NamedTuple):
+    """The same for the nodes of one machine."""
+
+    nodes: tuple[int, ...]
+    partitions: tuple[int, ...]
+
+
 class Plan(NamedTuple):
     """The defaults stand for a node before 0.12.0."""
 
@@ -56,6 +63,7 @@ class Plan(NamedTuple):
     crowded: tuple[Crowded, ...] = ()
     control_voters: tuple[int, ...] = ()
     needed_zones: tuple[NeededZone, ...] = ()
+    needed_machines: tuple[NeededMachine, ...] = ()
 
     def document(self) -> dict[str, object]:
         """`plan` of the status document."""
@@ -69,6 +77,7 @@ class Plan(NamedTuple):
             "crowded": [each._asdict() for each in self.crowded],
             "control_voters": self.control_voters,
             "needed_zones": [each._asdict() for each in self.needed_zones],
+            "needed_machines": [each._asdict() for each in self.needed_machines],
         }
 
 
@@ -93,6 +102,10 @@ def plan_of(told: Mapping[str, Any] | None) -> Plan:
     needed = [
         NeededZone(each["zone"], tuple(each["partitions"])) for each in told.get("needed_zones", ())
     ]
+    machines = [
+        NeededMachine(tuple(each["nodes"]), tuple(each["partitions"]))
+        for each in told.get("needed_machines", ())
+    ]
     return Plan(
         told.get("revision", 0),
         told["version"],
@@ -103,4 +116,5 @@ def plan_of(told: Mapping[str, Any] | None) -> Plan:
         tuple(crowded),
         tuple(told.get("control_voters", ())),
         tuple(needed),
+        tuple(machines),
     )

@@ -11,15 +11,26 @@ RELEASES_DIFFER_S = 86_400.0
 
 
 def unreachable(known: Known) -> list[Trouble]:
-    return [
-        Trouble(
-            f"node {each.node} is unreachable: {each.away}",
-            f"if node {each.node} does not run, start it; its log ends with the reason",
-            (each.node,),
-        )
-        for each in known.nodes
-        if each.away is not None and each.node not in known.leaving
-    ]
+    """One finding for a machine whose members are all away."""
+    found: list[Trouble] = []
+    for members in known.machines:
+        staying = [each for each in members if each.node not in known.leaving]
+        away = [each for each in staying if each.away is not None]
+        if 1 < len(away) == len(staying):
+            nodes = tuple([each.node for each in away])
+            name = f"machine {away[0].machine}"
+            subject = f"{name}, with {listed('node', nodes)},"
+            found.append(_unreachable(subject, name, away[0].away, nodes))
+            continue
+        for each in away:
+            name = f"node {each.node}"
+            found.append(_unreachable(name, name, each.away, (each.node,)))
+    return found
+
+
+def _unreachable(subject: str, name: str, why: str | None, nodes: tuple[int, ...]) -> Trouble:
+    advice = f"if {name} does not run, start it; its log ends with the reason"
+    return Trouble(f"{subject} is unreachable: {why}", advice, nodes)
 
 
 def apart(known: Known) -> list[Trouble]:
@@ -67,7 +78,7 @@ def clocks(known: Known) -> list[Trouble]:
     if not there:
         return []
     # The lower one of two clocks counts as right: a clock that is ahead does more harm.
-    usual = median_low([each.ahead_ms for each in there])
+    usual = median_low({each.machine or each.node: each.ahead_ms for each in there}.values())
     return [
         Trouble(
             f"the clock of node {each.node} is {_distance(each.ahead_ms - usual)} the others",

@@ -27,6 +27,7 @@ from cluster.findings.functions import (
 )
 from cluster.findings.members import (
     copies_waiting,
+    machines_needed,
     no_control_leader,
     no_spare,
     upgrade_awaited,
@@ -180,6 +181,13 @@ TABLE: tuple[Row, ...] = (
         "the loss of one zone would cost a partition its majority",
         zones_needed,
         "use three zones with equally many nodes, and three or five replicas",
+    ),
+    Row(
+        "machine_needed",
+        "advisory",
+        "the loss of one machine would cost a partition its majority",
+        machines_needed,
+        "use three machines or more, and three or five replicas",
     ),
     Row(
         "partition_overloaded",

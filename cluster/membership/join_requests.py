@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from cluster.control import changes
 from cluster.control.changes import ChangeRefused
-from cluster.control.document import LEAVING, NodeRecord
+from cluster.control.document import ACTIVE, LEAVING, NodeRecord
 from cluster.control.joining import REFUSED, WAIT, Welcome, applicant_of
-from cluster.levels import MEMBERS, release_of
+from cluster.levels import MACHINES, MEMBERS, release_of
 from cluster.membership.registry import Change
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.util.addresses import is_every_interface, is_this_machine
@@ -32,7 +32,7 @@ logger = logging.getLogger("flo.members")
 
 
 class Reception:
-    """`linked` are the connected nodes."""
+    """`linked` are the connected nodes, and `machine` is the one in this node's settings."""
 
     def __init__(
         self,
@@ -41,7 +41,10 @@ class Reception:
         registry: Registry,
         access: Access,
         linked: Mapping[int, Identity],
+        *,
+        machine: str = "",
     ) -> None:
+        self._machine = machine
         self._topology = topology
         self._directory = directory
         self._registry = registry
@@ -65,8 +68,12 @@ class Reception:
             answer([REFUSED, objection])
         elif self._access.is_outdated:
             answer([WAIT, f"node {self._topology.node_id} lacks the current API keys"])
+        elif applicant.member and applicant.machine != self._machine:
+            answer([WAIT, f"node {self._topology.node_id} is not on machine {applicant.machine}"])
         elif member:
             answer(self._replace(member, applicant))
+        elif applicant.member and self._registry.level < MACHINES:
+            self._name_machine(answer)
         else:
             refusals: list[str] = []
             edit = partial(self._join, applicant, guest.incarnation, refusals)
@@ -74,6 +81,18 @@ class Reception:
             self._registry.change(
                 change, partial(self._changed, guest.incarnation, refusals, answer)
             )
+
+    def _name_machine(self, answer: Callable[[list[object]], None]) -> None:
+        """Raises the level. Siblings join only when it is reached: until then a former release
+        could be started, and would drop the names of machines."""
+
+        def named(outcome: Changed | Refusal) -> None:
+            why = outcome.message if isinstance(outcome, Refusal) else "it is being raised"
+            answer([WAIT, f"several processes on a machine need level {MACHINES}: {why}"])
+
+        own_id = self._topology.node_id
+        edit = partial(changes.set_machine, node_id=own_id, machine=self._machine)
+        self._registry.change(Change(edit, "node.machine", str(own_id), self._machine), named)
 
     def _unreachable(self, address: Address) -> str:
         """Why the two nodes could not dial each other; empty if they can."""
@@ -121,6 +140,9 @@ class Reception:
         if node == own_id or node in self._linked:
             remedy = "leave out --id" if applicant.node_id else "give this node its own address"
             return [REFUSED, f"node {node} is running: stop it first, or {remedy}"]
+        if applicant.member and node not in document.siblings(own_id):
+            problem = f"node {node}, whose place this member would take, is of another machine"
+            return [REFUSED, f"{problem}: run `flo cluster remove {node}` first"]
         if document.nodes[node].state == LEAVING:
             return [WAIT, f"node {node}, whose place this node would take, is being removed"]
         if self._directory.is_new:
@@ -141,16 +163,26 @@ class Reception:
             return document
         if self._member(document, applicant):
             raise ChangeRefused(f"node {self._topology.node_id} has to learn the members first")
-        record = NodeRecord(
-            zone=applicant.zone, address=str(applicant.address), incarnation=incarnation
-        )
+        if applicant.member:
+            document = self._with_own_machine(document)
+        address = str(applicant.address)
+        record = NodeRecord(ACTIVE, applicant.zone, address, incarnation, applicant.machine)
         try:
             _check_id(document, applicant.node_id)
             present = {*self._linked, self._topology.node_id}
-            return changes.join(document, record, document.nodes.keys() - present)
+            away = document.nodes.keys() - present
+            return changes.join(document, record, away, applicant.member_count)
         except ChangeRefused as refused:
             refusals.append(str(refused))
             raise
+
+    def _with_own_machine(self, document: Document) -> Document:
+        """This node gets its machine in the change that adds a sibling, if not before."""
+        own_id = self._topology.node_id
+        named = changes.set_machine(document, own_id, self._machine)
+        if all(named.nodes[node].state == LEAVING for node in named.siblings(own_id)):
+            raise ChangeRefused(f"machine {self._machine} is being removed")
+        return named
 
     def _changed(
         self,

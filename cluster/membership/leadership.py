@@ -74,6 +74,8 @@ class Leadership:
         """Nodes that an operator has asked to lead nothing for now."""
         self.draining: frozenset[NodeId] = frozenset()
         """Those of which the document of members says the same."""
+        self.siblings: tuple[NodeId, ...] = ()
+        """The nodes on this machine, which stop with this one and share its disk."""
         self._unstable_until = dict.fromkeys(partitions, self._next_check)
 
     def tick(self, *, disk_is_stuck: bool = False) -> None:
@@ -191,10 +193,11 @@ class Leadership:
             now = self._clock.monotonic()
 
     def hand_over(self, partition: "LocalPartition", *, ends_transactions: bool = True) -> bool:
-        """Starts a transfer if possible, and returns whether there is a peer to take over. With
-        `ends_transactions`, open transactions are lost."""
+        """Starts a transfer if possible, and returns whether there is a peer on another machine to
+        take over. With `ends_transactions`, open transactions are lost."""
         group = partition.group
         peers = [peer for peer in group.members.peers if self._network.connected(peer)]
+        peers = [peer for peer in peers if peer not in self.siblings]
         peers = [peer for peer in peers if not group.is_leader or group.counts(peer)]
         if not peers:
             return False

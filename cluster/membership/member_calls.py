@@ -29,6 +29,9 @@ _AUDITED: Final = {
     wire.SET: ("cluster.set", ""),
     wire.DRAIN: ("node.drain", "on"),
     wire.UNDRAIN: ("node.drain", "off"),
+    wire.REMOVE_MACHINE: ("node.remove", "machine"),
+    wire.DRAIN_MACHINE: ("node.drain", "machine on"),
+    wire.UNDRAIN_MACHINE: ("node.drain", "machine off"),
     wire.REBALANCE: ("cluster.rebalance", ""),
     wire.UPGRADE: ("cluster.upgrade", "now"),
     wire.FORCE_UPGRADE: ("cluster.upgrade", "force"),
@@ -162,7 +165,8 @@ def _step(
 def _mistake_in(order: wire.MembersChange) -> str | None:
     if order.kind not in _AUDITED:
         return f"there is no change of kind {order.kind}"
-    if bool(order.node) != (order.kind in (wire.REMOVE, wire.DRAIN, wire.UNDRAIN)):
+    kind = orders.FOR_ONE_NODE.get(order.kind, order.kind)
+    if bool(order.node) != (kind in (wire.REMOVE, wire.DRAIN, wire.UNDRAIN)):
         return "a removal and a drain name one node, and other changes none"
     if bool(order.replication or order.zones) != (order.kind == wire.SET):
         return "only a change of settings has a replication or zones, and it needs one of them"

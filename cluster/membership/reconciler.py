@@ -27,16 +27,23 @@ _AGAIN_S: Final = 2.0
 
 
 class Steward:
-    """`zone` is the one in this node's settings, "" for none. Call `tick` often."""
+    """`zone` and `machine` are those in this node's settings, "" for none. Call `tick` often."""
 
     def __init__(
-        self, topology: Topology, groups: Mapping[int, Partition], registry: Registry, zone: str
+        self,
+        topology: Topology,
+        groups: Mapping[int, Partition],
+        registry: Registry,
+        zone: str,
+        machine: str = "",
     ) -> None:
         self._topology = topology
         self._groups = groups
         self._registry = registry
         self._zone = zone
         """It is written once after a start, so that an operator can still set another one."""
+        self._machine = machine
+        """It replaces another name, once. The first one is written when a sibling joins."""
         self._read_at = -1
         self._row: bytes | None = None
         self._look_at = 0.0
@@ -81,7 +88,17 @@ class Steward:
         if topology.document.version and known and record.address != str(known[0]):
             moved = partial(changes.set_address, node_id=own, address=str(known[0]))
             return Change(moved, "node.address", str(own), str(known[0]))
-        return None
+        return self._renaming(record.machine)
+
+    def _renaming(self, written: str) -> Change | None:
+        own, nodes = self._topology.node_id, self._topology.document.nodes
+        if written == self._machine:
+            self._machine = ""
+        is_free = all(each.machine != self._machine for each in nodes.values())
+        if not (written and self._machine and is_free):
+            return None
+        edit = partial(changes.set_machine, node_id=own, machine=self._machine)
+        return Change(edit, "node.machine", str(own), self._machine, may_raise_level=False)
 
     def _removal(self) -> Change | None:
         for node, record in self._topology.document.nodes.items():

@@ -10,7 +10,7 @@ from cluster.control.changes import ChangeRefused
 from cluster.control.document import CONTROL, KEY, Document, decode_document, founding_document
 from cluster.gate.ask import Ask, Asker
 from cluster.gate.counts import OWN
-from cluster.levels import MEMBERS
+from cluster.levels import MACHINES, MEMBERS
 from cluster.services.audit import log_record
 from cluster.services.control_calls import control_relay, read_row
 from cluster.services.multi_step import Performance
@@ -181,17 +181,21 @@ class Registry:
         return first._replace(cluster_id=topology.cluster_id, nodes=nodes)
 
     def _with_level(self, change: Change, before: Document, after: Document) -> Document:
-        """Only nodes that know configuration entries follow a change of members or plan."""
-        if max(after.level, self.level) >= MEMBERS or _to_follow(after) == _to_follow(before):
+        """Only nodes that know configuration entries follow a change of members or plan, and only
+        those that know machines keep them."""
+        needed = MEMBERS if _to_follow(after) != _to_follow(before) else 0
+        if after != before and any(each.machine for each in after.nodes.values()):
+            needed = MACHINES
+        if max(after.level, self.level) >= needed:
             return after
         if not change.may_raise_level:
-            raise ChangeRefused(f"it waits for level {MEMBERS}")
-        lacking = self._upgrade.lacking(MEMBERS)
+            raise ChangeRefused(f"it waits for level {needed}")
+        lacking = self._upgrade.lacking(needed)
         if lacking is None and after.is_held:
             lacking = "the upgrade is held: end it with `flo cluster upgrade --now` first"
         if lacking is not None:
             raise ChangeRefused(lacking)
-        return after._replace(level=MEMBERS)
+        return after._replace(level=needed)
 
 
 def refusal_of(refused: ChangeRefused) -> Refusal:

@@ -68,6 +68,8 @@ def _tell_changes(before: Document, after: Document) -> None:
             logger.info("node %d was added to the cluster, at %s%s", node, record.address, zone)
         elif record.zone != former.zone:
             logger.info("node %d is in zone %s now", node, record.zone or "(none)")
+        if record.machine != ("" if former is None else former.machine):
+            logger.info("node %d is on machine %s", node, record.machine)
         if record.state != (ACTIVE if former is None else former.state):
             logger.info(_STATES[record.state], node)
     for node in before.nodes:

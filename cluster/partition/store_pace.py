@@ -44,6 +44,10 @@ class StorePace:
         self._limit = min(_BYTES_FIRST, bytes_max)
         self._begun = 0.0
 
+    def limit_to(self, bytes_max: int) -> None:
+        self._bytes_max = bytes_max
+        self._limit = min(self._limit, bytes_max)
+
     def is_due(self, nbytes: int) -> bool:
         """Whether to store now, with so many bytes of changes in memory."""
         if 4 * nbytes < 3 * self._limit:

@@ -15,6 +15,13 @@ class Goal(NamedTuple):
     """Those of them that should vote."""
     voter_count: int
     """How many should vote; a planned node may have told no replica yet."""
+    machines: tuple[tuple[int, ...], ...] = ()
+    """The nodes of each machine that has several."""
+
+    def doubled(self, voters: Collection[ReplicaId]) -> set[ReplicaId]:
+        """The voters that share a machine with another one."""
+        found = [[each for each in voters if each.node in nodes] for nodes in self.machines]
+        return {each for together in found if len(together) > 1 for each in together}
 
 
 class Step(NamedTuple):
@@ -37,23 +44,45 @@ def next_configuration(
     `is_copying`: a planned node that can be reached has no fit replica yet.
     """
     voters = frozenset(current.voters)
-    stay = _step(voters, goal)
-    if set(stay.learners) != set(current.learners) or is_copying:
+    stay, doubled = _step(voters, goal), goal.doubled(voters)
+    if set(stay.learners) != set(current.learners) or (is_copying and not doubled):
         return stay
     nodes = {each.node for each in voters}
     has_too_many = len(voters) > goal.voter_count
     options = [
-        voters | {each} for each in sorted(goal.voters) if each in fit and each.node not in nodes
+        voters | {each}
+        for each in sorted(goal.voters)
+        if each in fit and each.node not in nodes and not doubled
+        if _may_vote(each, voters, goal, leader, fit=fit, answering=answering)
     ]
     options += [
         voters - {each}
         for each in sorted(voters - goal.voters - {leader})
-        if has_too_many or each not in answering
+        if (each in doubled if doubled else has_too_many or each not in answering)
     ]
     options = [each for each in options if spare_voters(each, fit) >= 0]
     if not options:
         return stay
     return _step(max(options, key=lambda each: (spare_voters(each, fit), -len(each))), goal)
+
+
+def _may_vote(
+    new: ReplicaId,
+    voters: frozenset[ReplicaId],
+    goal: Goal,
+    leader: ReplicaId,
+    *,
+    fit: Collection[ReplicaId],
+    answering: Collection[ReplicaId],
+) -> bool:
+    """A move within a machine gives it two votes for one step, so all else must be in order."""
+    old = goal.doubled(voters | {new}) - {new}
+    if not old:
+        return True
+    if leader in old and any(each in fit for each in goal.voters - {new}):
+        return False  # It hands over first, which keeps that step short.
+    is_well = all(each in (answering if each in old else fit) for each in voters)
+    return is_well and len(voters) == goal.voter_count
 
 
 def spare_voters(voters: Collection[ReplicaId], fit: Collection[ReplicaId]) -> int:

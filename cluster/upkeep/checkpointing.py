@@ -19,7 +19,8 @@ logger = logging.getLogger("flo.snapshot")
 EVERY_S: Final = 10.0
 """Limits what a start has to apply again."""
 WRITTEN_BYTES_MAX: Final = 32 << 20
-"""Shared by all states. Replaced pages are reused only after a checkpoint, so files grow by it."""
+"""Shared by all states of a machine. Replaced pages are reused only after a checkpoint, so files
+grow by it."""
 _WRITTEN_BYTES_LEAST: Final = 2 << 20
 _LOOK_EVERY_S: Final = 0.1
 _RETRY_S: Final = 1.0
@@ -37,7 +38,9 @@ class Checkpointing:
         executor: Executor,
         call_soon_threadsafe: Callable[[Callable[[], None]], object],
         on_failure: Callable[[BaseException], None],
+        member_count: int = 1,
     ) -> None:
+        self._member_count = member_count
         self._partitions = partitions
         self._checkpoints_of = checkpoints_of
         self._clock = clock
@@ -97,7 +100,8 @@ class Checkpointing:
         checkpoints = self._outdated(number)
         if checkpoints is None:
             return False
-        share = max(_WRITTEN_BYTES_LEAST, WRITTEN_BYTES_MAX // len(self._partitions))
+        states = self._member_count * len(self._partitions)
+        share = max(_WRITTEN_BYTES_LEAST, WRITTEN_BYTES_MAX // states)
         partition = self._partitions[number]
         # The estimate is 0 while a file that was opened with free pages does not grow.
         written = max(checkpoints.written_bytes, partition.replica.uncheckpointed_bytes)

@@ -81,6 +81,8 @@ class ClockWatch:
         """By partition."""
         self.wrong: dict[NodeId, int] = {}
         """By node, the milliseconds that its clock is ahead of the others; behind, if negative."""
+        self.machine_ids: Mapping[NodeId, NodeId] = {}
+        """Nodes with the same one share a clock, which counts once."""
         self._node_id = node_id
         self._partitions = partitions
         self._clock = clock
@@ -124,7 +126,8 @@ class ClockWatch:
     def _compare(self) -> None:
         """Finds the clocks that most others disagree with."""
         offsets = {self._node_id: 0, **self._peers.offsets_ms}
-        middle = median_low(offsets.values())
+        by_machine = {self.machine_ids.get(node, node): each for node, each in offsets.items()}
+        middle = median_low(by_machine.values())
         wrong = {
             node_id: offset - middle
             for node_id, offset in offsets.items()

@@ -101,6 +101,7 @@ class Compaction:
         on_failure: Callable[[BaseException], None],
         log_bytes_max: int,
         free_bytes: Callable[[], int | None] = lambda: None,
+        member_count: int = 1,
     ) -> None:
         self._wal = wal
         self._partitions = partitions
@@ -112,9 +113,10 @@ class Compaction:
         self._call_soon_threadsafe = call_soon_threadsafe
         self._request_turn = request_turn
         self._on_failure = on_failure
-        self._log_bound = LogBound(wal, clock, log_bytes_max, free_bytes)
+        self._log_bound = LogBound(wal, clock, log_bytes_max, free_bytes, member_count)
         self._bound = log_bytes_max
-        self._guard = LogGuard(wal, partitions, log_bytes_max)
+        # The log may be from a time when this member had the whole budget.
+        self._guard = LogGuard(wal, partitions, log_bytes_max * member_count)
         self._busy = False
         self._busy_with = _NO_PARTITION
         self._stopped = False

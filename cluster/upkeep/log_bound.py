@@ -40,12 +40,19 @@ class LogSizes(Protocol):
 class LogBound:
     """The limit of the log: `least`, or half the size of the states, or more while writes are fast.
 
-    `free_bytes` tells the free space of the disk, or None if that is unknown.
+    `free_bytes` tells the free space of the disk, or None if that is unknown. The logs of
+    `member_count` members share it.
     """
 
     def __init__(
-        self, wal: LogSizes, clock: "Clock", least: int, free_bytes: "Callable[[], int | None]"
+        self,
+        wal: LogSizes,
+        clock: "Clock",
+        least: int,
+        free_bytes: "Callable[[], int | None]",
+        member_count: int = 1,
     ) -> None:
+        self._member_count = member_count
         self._wal = wal
         self._clock = clock
         self._least = least
@@ -67,8 +74,8 @@ class LogBound:
         """A limit between these two, as far as the disk has room."""
         if wanted <= usual:
             return usual
-        room = (self._free_bytes() or 0) + self._wal.bytes_in_use
-        return max(usual, min(wanted, LONG_BYTES_MAX, room // ROOM_SHARES))
+        room = (self._free_bytes() or 0) // self._member_count + self._wal.bytes_in_use
+        return max(usual, min(wanted, LONG_BYTES_MAX // self._member_count, room // ROOM_SHARES))
 
     def _measure(self) -> None:
         """Updates a moving mean of the log's speed, by the segments that were filled."""

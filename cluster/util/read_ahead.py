@@ -31,6 +31,8 @@ class ReadAhead:
         self._file = file
         self._lock = Lock()
         self.opened_at = time.monotonic()
+        self.member_count = 1
+        """So many nodes share the memory, with states of about the same size."""
         self._period = -1
         self._rows = self._bytes = self._sequential = 0
         self._is_off = self._harms = False
@@ -46,7 +48,7 @@ class ReadAhead:
         self._period, self._rows, self._bytes = period, 0, 0
         with suppress(OSError):
             file = self._file
-            state_bytes = _state_bytes(file.parent.parent, file.name, period)
+            state_bytes = self.member_count * _state_bytes(file.parent.parent, file.name, period)
             is_replay = time.monotonic() < self.opened_at + REPLAY_S
             is_slow = is_replay and state_bytes > _QUICK_BYTES
             self._harms = are_small and (is_slow or state_bytes > _cache_bytes(period))

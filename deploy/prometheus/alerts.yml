@@ -137,6 +137,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the loss of one zone would cost a partition its majority"
           description: "Run `flo doctor`. To do: use three zones with equally many nodes, and three or five replicas."
+      - alert: FloMachineNeeded
+        expr: max by (job, code) (flo_findings{code="machine_needed"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: the loss of one machine would cost a partition its majority"
+          description: "Run `flo doctor`. To do: use three machines or more, and three or five replicas."
       - alert: FloPartitionOverloaded
         expr: max by (job, code) (flo_findings{code="partition_overloaded"}) > 0
         for: 5m

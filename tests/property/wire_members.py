@@ -7,7 +7,7 @@ from flo.wire.messages import member as members
 _ZONE = st.tuples(st.integers(1, members.NODE_ID_MAX), st.binary(max_size=64))
 _OWN = {
     members.MembersChange: (
-        st.integers(members.REMOVE, members.RESUME),
+        st.integers(members.REMOVE, members.UNDRAIN_MACHINE),
         st.integers(0, members.NODE_ID_MAX),
         st.integers(0, members.REPLICATION_MAX),
         st.lists(_ZONE, max_size=3).map(tuple),

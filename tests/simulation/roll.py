@@ -55,10 +55,10 @@ class Roll:
             if each.entry not in entries or entries[each.entry].term == each.term
         ]
 
-    def can_spare(self, node: "SimNode", *, margin: int = 0) -> bool:
-        """Whether all possible configurations keep a majority without this node's disk, and with
-        `margin` more voters lost."""
-        others = [each for each in self._world.nodes.values() if each is not node]
+    def can_spare(self, *nodes: "SimNode", margin: int = 0) -> bool:
+        """Whether all possible configurations keep a majority without these nodes' disks, and
+        with `margin` more voters lost."""
+        others = [each for each in self._world.nodes.values() if each not in nodes]
         for each in self._world.nodes.values():
             if each.alive:
                 self.look_at(each)

@@ -7,6 +7,7 @@ from typing import NamedTuple, TypeVar
 import click
 
 from flo.cli.cluster import calls as cluster_calls
+from flo.cli.cluster import overview
 from flo.cli.cluster import steps as cluster_steps
 from flo.cli.cluster.wait import Follower, Goal, follow
 from flo.cli.common import output
@@ -22,6 +23,14 @@ _C = TypeVar("_C", bound=Callable[..., object])
 _NODE = click.IntRange(1, wire.NODE_ID_MAX)
 _ZONE_SETTING = re.compile(r"node\.([0-9]{1,9})\.zone")
 _SETTINGS_BYTES_MAX = 4000
+_FOR_MACHINE = {
+    wire.REMOVE: wire.REMOVE_MACHINE,
+    wire.DRAIN: wire.DRAIN_MACHINE,
+    wire.UNDRAIN: wire.UNDRAIN_MACHINE,
+}
+_machine_option = click.option(
+    "--machine", is_flag=True, help="All members of the node's `flo node --processes`."
+)
 
 
 class Words(NamedTuple):
@@ -39,14 +48,15 @@ def _change_options(command: _C) -> _C:
 
 @click.command("remove")
 @click.argument("node", type=_NODE)
+@_machine_option
 @_change_options
 @global_options
 @pass_settings
-def remove(settings: Settings, node: int, *, dry_run: bool, wait: bool) -> None:
+def remove(settings: Settings, node: int, *, machine: bool, dry_run: bool, wait: bool) -> None:
     """Remove a running or dead node permanently.
 
     Its replicas move to other nodes; then it exits, and its id is never used again. This is refused
-    if fewer nodes than replicas would be left. --wait returns when the node is gone.
+    if fewer machines than replicas would be left. --wait returns when the node is gone.
 
     \b
     JSON: {"changed", "dry_run", "reached", "notes": [texts],
@@ -56,8 +66,9 @@ def remove(settings: Settings, node: int, *, dry_run: bool, wait: bool) -> None:
     Example: flo cluster remove 3 --wait
     """
     order = MembersChange(wire.REMOVE, node, is_dry=dry_run)
-    words = Words(f"node {node} is leaving", f"node {node} is removed")
-    _run(settings, order, words, Goal(gone=node) if wait else None)
+    who = f"the machine of node {node}" if machine else f"node {node}"
+    words = Words(f"{who} is leaving", f"{who} is removed")
+    _run(settings, order, words, Goal(gone=node) if wait else None, machine=machine)
 
 
 @click.command("set")
@@ -69,8 +80,8 @@ def set_command(settings: Settings, pairs: tuple[str, ...], *, dry_run: bool, wa
     """Change the number of replicas, or zones.
 
     replication=N gives each partition N replicas, 1 to 9; of an even number, one keeps a copy and
-    does not vote. node.ID.zone=ZONE puts a node into a zone, or into none if ZONE is empty. Several
-    settings make one plan, which moves less than one after the other.
+    does not vote. node.ID.zone=ZONE puts a node's machine into a zone, or into none if ZONE is
+    empty. Several settings make one plan, which moves less than one after the other.
 
     \b
     JSON: {"changed", "dry_run", "reached", "notes": [texts],
@@ -86,10 +97,13 @@ def set_command(settings: Settings, pairs: tuple[str, ...], *, dry_run: bool, wa
 @click.command("drain")
 @click.argument("node", type=_NODE)
 @click.option("--undo", is_flag=True, help="Let the node lead again.")
+@_machine_option
 @_change_options
 @global_options
 @pass_settings
-def drain(settings: Settings, node: int, *, undo: bool, dry_run: bool, wait: bool) -> None:
+def drain(
+    settings: Settings, node: int, *, undo: bool, machine: bool, dry_run: bool, wait: bool
+) -> None:
     """Move leaders and clients away from a node.
 
     The node keeps its replicas and its votes, and stays drained across restarts, until --undo.
@@ -103,10 +117,11 @@ def drain(settings: Settings, node: int, *, undo: bool, dry_run: bool, wait: boo
     Example: flo cluster drain 2 --wait
     """
     order = MembersChange(wire.UNDRAIN if undo else wire.DRAIN, node, is_dry=dry_run)
-    words, goal = Words(f"node {node} is draining", f"node {node} leads nothing"), Goal(idle=node)
+    who = f"the machine of node {node}" if machine else f"node {node}"
+    words, goal = Words(f"{who} is draining", f"{who} leads nothing"), Goal(idle=node)
     if undo:
-        words, goal = Words(f"node {node} is active", "the leaders are back"), Goal(leaders=True)
-    _run(settings, order, words, goal if wait else None)
+        words, goal = Words(f"{who} is active", "the leaders are back"), Goal(leaders=True)
+    _run(settings, order, words, goal if wait else None, machine=machine)
 
 
 @click.command("rebalance")
@@ -114,7 +129,7 @@ def drain(settings: Settings, node: int, *, undo: bool, dry_run: bool, wait: boo
 @global_options
 @pass_settings
 def rebalance(settings: Settings, *, dry_run: bool, wait: bool) -> None:
-    """Spread replicas and leaders evenly over zones and nodes.
+    """Spread replicas and leaders evenly over zones, machines and nodes.
 
     Every other change does that as well, so this is needed only after one that was made while a
     node was away. --wait returns when replicas and leaders are in place.
@@ -240,17 +255,27 @@ def _read_settings(pairs: tuple[str, ...]) -> MembersChange:
     return MembersChange(wire.SET, 0, int(replication or 0), zones)
 
 
-def _run(settings: Settings, order: MembersChange, words: Words, goal: Goal | None) -> None:
+def _run(
+    settings: Settings,
+    order: MembersChange,
+    words: Words,
+    goal: Goal | None,
+    *,
+    machine: bool = False,
+) -> None:
     if order.is_dry and goal is not None:
         raise click.UsageError("--dry-run changes nothing that --wait could follow: give one")
     is_text = settings.output_format != "json"
 
     async def work(client: FloClient) -> int:
-        follower = Follower(client, goal or Goal())
+        siblings = await _siblings(client, order.node) if machine else ()
+        follower = Follower(client, (goal or Goal())._replace(siblings=siblings))
         if goal is not None:
             # It learns the other nodes while the one that it talks to is surely there.
             follower.state = await cluster_calls.read(client)
-        changed = await cluster_calls.change(client, order)
+        # A node that is a machine of its own may be of a release that knows no machines.
+        kind = _FOR_MACHINE[order.kind] if len(siblings) > 1 else order.kind
+        changed = await cluster_calls.change(client, order._replace(kind=kind))
         if is_text:
             _print_change(changed, words, is_dry=order.is_dry)
         if goal is not None and not await follow(settings, follower):
@@ -269,6 +294,16 @@ def _run(settings: Settings, order: MembersChange, words: Words, goal: Goal | No
         return EXIT_OK
 
     with_client(settings, work)
+
+
+async def _siblings(client: FloClient, node: int) -> tuple[int, ...]:
+    """The nodes on the machine of a node, with itself; none if it is unknown."""
+    views = await overview.ask_all(client, timeout_ms=cluster_calls.NODE_TIMEOUT_MS)
+    for members in overview.machines(overview.best_informed(views)):
+        ids = tuple(overview.number(each, "id") for each in members)
+        if node in ids:
+            return ids
+    return ()
 
 
 def _print_change(changed: MembersChanged, words: Words, *, is_dry: bool) -> None:

@@ -33,6 +33,11 @@ _COLOURS = {
     "advisory": "cyan",
     "leader": "green",
 }
+_NODE_COLUMNS = (
+    *("MACHINE", "NODE", "ZONE", "CLIENT", "PEER", "STATE"),
+    *("LEADS", "REPLICAS", "LAG", "VERSION", "BUILD"),
+)
+_NODE_ALIGN = ("<", ">", "<", "<", "<", "<", ">", ">", ">", "<", "<")
 
 
 @click.group("cluster", cls=Group)
@@ -58,15 +63,15 @@ def status(settings: Settings, *, check: bool) -> None:
     Asks every node that can be reached. Nodes that answer also report what they know of the others,
     so one node is enough: "connected" is a node that runs, but cannot be reached from here. LAG:
     committed log entries that a replica has not applied yet. WAITING: its unanswered requests.
-    Nodes that drain or leave, and partitions that move, follow; then problems, each with what to
-    do.
+    The members of a `flo node --processes` are listed together, under their MACHINE. Nodes that
+    drain or leave, and partitions that move, follow; then problems, each with what to do.
 
     The exit code is 0 when any node answered; with --check, 1 if a partition has no leader.
 
     \b
     JSON: {"cluster_id", "cluster_identity", "node_count", "partition_count", "replication",
       "nodes": [{"id", "zone", "client_address", "peer_address", "reachable", "connected", "error",
-        "version", "build", "state"}],
+        "version", "build", "state", "machine"}],
       "partitions": [{"partition", "leader", "term", "missing": [ids],
         "replicas": [{"node", "role", "term", "commit_index", "applied_index", "last_index",
           "takes_part", "disk_full", "broken", "commands", "reads", "level", "learning", "waiting",
@@ -117,6 +122,7 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
                 "version": views.program(overview.number(node, "id"), "version"),
                 "build": views.program(overview.number(node, "id"), "build"),
                 "state": node.get("state") or "active",
+                "machine": node.get("machine") or "",
             }
             for node in nodes
         ],
@@ -147,18 +153,21 @@ def _frozen(found: "list[Finding]") -> list[int]:
 
 def _print(views: Views, partitions: list[Partition], found: "list[Finding]") -> None:
     first = overview.best_informed(views)
-    nodes = overview.nodes(first)
+    nodes, machines = overview.nodes(first), overview.machines(first)
+    is_shared = len(machines) < len(nodes)
+    where = f" on {cluster_steps.counted(len(machines), 'machine')}" if is_shared else ""
     echo(
-        f"cluster {first.get('cluster_id')}: {len(nodes)} nodes,"
+        f"cluster {first.get('cluster_id')}: {len(nodes)} nodes{where},"
         f" {first.get('partition_count')} partitions, replication {first.get('replication')}",
         "",
     )
-    output.print_table(
-        ("NODE", "ZONE", "CLIENT", "PEER", "STATE", "LEADS", "REPLICAS", "LAG", "VERSION", "BUILD"),
-        [_node_row(node, views, partitions) for node in nodes],
-        align=(">", "<", "<", "<", "<", ">", ">", ">", "<", "<"),
-        colours=_COLOURS,
-    )
+    skipped = 0 if is_shared else 1
+    rows = [
+        (node.get("machine") or "-", *_node_row(node, views, partitions))[skipped:]
+        for members in machines
+        for node in members
+    ]
+    output.print_table(_NODE_COLUMNS[skipped:], rows, align=_NODE_ALIGN[skipped:], colours=_COLOURS)
     echo()
     output.print_table(
         ("PARTITION", "NODE", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "WAITING", "LEVEL"),

@@ -10,6 +10,7 @@ from flo._util.display import escaped
 from flo.cli.cluster import overview
 from flo.cli.cluster.commands import NODE_TIMEOUT_MS
 from flo.cli.cluster.overview import Object, Views
+from flo.cli.cluster.steps import counted
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.output import EXIT_FAILED, EXIT_NO, EXIT_OK
@@ -48,7 +49,7 @@ def doctor_command(settings: Settings, *, as_json: bool, strict: bool) -> None:
 
     \b
     JSON: {"cluster_id", "healthy",
-      "nodes": [{"id", "reachable", "connected", "error"}],
+      "nodes": [{"id", "reachable", "connected", "error", "machine"}],
       "findings": [{"code", "severity", "sentence", "advice", "nodes": [ids],
         "partitions": [numbers]}],
       "upgrade": text or null, "changes": [texts]}
@@ -86,6 +87,7 @@ def _node_ids(views: Views) -> list[int]:
 
 
 def _document(views: Views, found: "list[Finding]") -> Object:
+    machines = {node.get("id"): node.get("machine") for node in overview.nodes(views.first)}
     return {
         "cluster_id": views.first.get("cluster_id"),
         "healthy": not any(each.is_problem for each in found),
@@ -95,6 +97,7 @@ def _document(views: Views, found: "list[Finding]") -> Object:
                 "reachable": node in views.documents,
                 "connected": views.is_there(node),
                 "error": views.errors.get(node),
+                "machine": machines[node] or "",
             }
             for node in _node_ids(views)
         ],
@@ -119,6 +122,10 @@ def _print(views: Views, found: "list[Finding]") -> None:
     for change in overview.changes(views):
         echo(f"note: {change}")
     asked = f"{len(views.documents)} of {len(_node_ids(views))} nodes answered"
+    machines = overview.machines(views.first)
+    if len(machines) < len(_node_ids(views)):
+        heard = sum(any(node.get("id") in views.documents for node in each) for each in machines)
+        asked += f", on {heard} of {counted(len(machines), 'machine')}"
     if found:
         echo(f"{len(found)} finding{'s' * (len(found) > 1)}; {asked}")
     else:

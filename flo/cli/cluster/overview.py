@@ -301,6 +301,7 @@ def _known(views: Views, all_partitions: Iterable[Partition]) -> "Known":
                 knowledge.vitals_of(views.program(node, "vitals")),
                 str(row.get("state") or "active"),
                 str(row.get("zone") or ""),
+                str(row.get("machine") or ""),
             )
             for node, row in members.items()
         ],
@@ -354,6 +355,14 @@ def listed(what: str, numbers: Sequence[int], *, most: int = 12) -> str:
 def nodes(document: Object) -> list[Object]:
     """The nodes in a status document. Raises ProtocolError for other documents."""
     return _objects(document, "nodes")
+
+
+def machines(document: Object) -> list[list[Object]]:
+    """The nodes in a status document, by machine."""
+    found: dict[object, list[Object]] = {}
+    for node in nodes(document):
+        found.setdefault(node.get("machine") or node.get("id"), []).append(node)
+    return list(found.values())
 
 
 def number(document: Object, name: str) -> int:

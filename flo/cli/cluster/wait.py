@@ -37,6 +37,8 @@ class Goal(NamedTuple):
     gone: int = 0
     idle: int = 0
     """A node that is to be removed, and one that is to lead nothing."""
+    siblings: tuple[int, ...] = ()
+    """The nodes on its machine, if the same is asked of them."""
 
 
 class Left(NamedTuple):
@@ -50,7 +52,8 @@ def left_of_plan(goal: Goal, state: MembersState) -> Left | None:
     leaving = [
         each.node
         for each in state.nodes
-        if each.node == goal.gone or (goal.plan and each.state == "leaving")
+        if (goal.gone and each.node in (goal.gone, *goal.siblings))
+        or (goal.plan and each.state == "leaving")
     ]
     moving = state.moving if goal.plan or leaving else ()
     if not moving and not leaving:
@@ -76,12 +79,12 @@ def left_of_replicas(
     low = [each for each in partitions if _level_of(each) < level] if goal.level else []
     if low:
         return Left(len(low), f"{counted(len(low), 'partition')} below level {level}")
-    if goal.idle:
+    for idle in (goal.idle, *goal.siblings) if goal.idle else ():
         leaders = [each.leader for each in partitions if each.has_leader]
-        is_there = any(each.node == goal.idle and each.is_connected for each in state.nodes)
-        led = [*leaders, state.control_leader].count(goal.idle) * is_there
+        is_there = any(each.node == idle and each.is_connected for each in state.nodes)
+        led = [*leaders, state.control_leader].count(idle) * is_there
         if led:
-            return Left(led, f"node {goal.idle} leads {counted(led, 'partition')}")
+            return Left(led, f"node {idle} leads {counted(led, 'partition')}")
     able = {each.node for each in state.nodes if each.state == "active" and each.is_connected}
     astray = [
         each

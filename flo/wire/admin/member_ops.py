@@ -13,7 +13,7 @@ from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Pair, Record
 _ZONE = Pair(Int(1, members.NODE_ID_MAX), Blob(0, 4 * members.ZONE_LENGTH_MAX))
 _CHANGE = Record(
     members.MembersChange,
-    Int(members.REMOVE, members.RESUME),
+    Int(members.REMOVE, members.UNDRAIN_MACHINE),
     Int(0, members.NODE_ID_MAX),
     Int(0, members.REPLICATION_MAX),
     Many(_ZONE, members.NODES_MAX),

@@ -13,7 +13,10 @@ UPGRADE: Final = 6
 FORCE_UPGRADE: Final = 7
 HOLD: Final = 8
 RESUME: Final = 9
-"""The kinds of `MembersChange`."""
+REMOVE_MACHINE: Final = 10
+DRAIN_MACHINE: Final = 11
+UNDRAIN_MACHINE: Final = 12
+"""The kinds of `MembersChange`. The last three apply to all nodes on the machine of its node."""
 
 NODE_ID_MAX: Final = 65_535
 NODES_MAX: Final = 100
@@ -32,7 +35,7 @@ class MembersChange(NamedTuple):
 
     kind: int
     node: int = 0
-    """For REMOVE, DRAIN and UNDRAIN."""
+    """For REMOVE, DRAIN and UNDRAIN, and their kinds for machines."""
     replication: int = 0
     """For SET; 0 keeps it."""
     zones: tuple[tuple[int, bytes], ...] = ()

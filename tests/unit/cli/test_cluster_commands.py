@@ -85,6 +85,7 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
                 "version": "0.2.0 (commit 1234567)",
                 "build": "compiled",
                 "state": "active",
+                "machine": "",
             },
             {
                 "id": 2,
@@ -97,6 +98,7 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
                 "version": None,
                 "build": None,
                 "state": "active",
+                "machine": "",
             },
         ],
         "upgrade": "level 4, of Flo 0.2.0: in 60 s",

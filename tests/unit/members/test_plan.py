@@ -152,7 +152,9 @@ def test_a_large_plan_is_quick():
 
 def test_the_largest_document_fits_a_row_and_an_entry():
     ids = range(NODE_ID_MAX - NODES_MAX, NODE_ID_MAX)
-    record = NodeRecord("draining", "\U0001f30d" * ZONE_LENGTH_MAX, "h" * 253 + ":65535", "f" * 64)
+    record = NodeRecord(
+        "draining", "\U0001f30d" * ZONE_LENGTH_MAX, "h" * 253 + ":65535", "f" * 64, "m" * 300
+    )
     placement = Placement(tuple(ids[:REPLICATION_MAX]), REPLICATION_MAX)
     plan = dict.fromkeys(range(PARTITION_COUNT_MAX), placement) | {CONTROL: Placement((*ids,), 5)}
     document = founded("-")._replace(nodes=dict.fromkeys(ids, record), plan=plan)

@@ -30,6 +30,10 @@ def test_the_usual_settings_fit() -> None:
     ("change", "message"),
     [
         ({"node_id": 7}, r"node id 7 is not among the cluster's nodes \[1, 2, 3\]"),
+        ({"member_count": 2}, "several members need a machine"),
+        ({"machine": "two words"}, "is no name of a machine"),
+        ({"machine": "m", "member_count": 33}, "member_count must be 1 to 32, not 33"),
+        ({"machine": "m", "member": 1}, "member 1 needs join"),
         ({"partition_count": 0}, "partitions must be 1 to 1024, not 0"),
         ({"partition_count": 5000}, "partitions must be 1 to 1024, not 5000"),
         ({"replication": 0}, "replication 0 needs as many nodes; the cluster has 3"),
@@ -170,3 +174,11 @@ def test_nodes_of_one_machine_are_never_told_as_every_interface() -> None:
         "data", node_id=1, listen="0.0.0.0:9000", members="1=0.0.0.0:9500,2=0.0.0.0:9501"
     )
     assert config.told_address == Address("127.0.0.1", 9000)
+
+
+def test_members_share_the_budgets_down_to_what_one_request_needs() -> None:
+    whole = Limits()
+    half, least = whole.share(2, GOOD.wal), whole.share(32, GOOD.wal)
+    for name in ("requests_bytes_max", "answers_bytes_max", "calls_bytes_max", "log_bytes_max"):
+        assert getattr(half, name) == getattr(whole, name) // 2
+    assert replace(GOOD, limits=least).limits.answers_bytes_max == whole.answer_bytes_max

@@ -141,6 +141,16 @@ CASES = [
         "partitions 0 and 1: the copy from node 3 to node 2 keeps starting over",
     ),
     (_nodes(away="no answer"), "node_unreachable", "node 3 is unreachable: no answer"),
+    (
+        Known([Node(1), Node(2, "no answer", machine="m"), Node(3, "x", machine="m")], ()),
+        "node_unreachable",
+        "machine m, with nodes 2 and 3, is unreachable: no answer",
+    ),
+    (
+        WELL._replace(plan=Plan(needed_machines=(moves.NeededMachine((1, 2), (0, 1)),))),
+        "machine_needed",
+        "partitions 0 and 1: the loss of the machine of nodes 1 and 2 would leave no majority",
+    ),
     (_nodes(apart=(1, 2)), "not_connected", "node 3 has no connection to nodes 1 and 2"),
     (_partition(0, THREE), "no_leader", "partition 0: no leader: an election is in progress"),
     (

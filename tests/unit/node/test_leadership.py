@@ -250,3 +250,12 @@ def test_a_node_that_rests_takes_over_only_if_no_other_can() -> None:
         led.leadership.resting, led.disk_is_stuck = resting, True
         led.pass_seconds(2)
         assert led.group.transfers == [taker]
+
+
+def test_no_member_of_the_same_machine_takes_over() -> None:
+    led = Led((1, 2, 3))
+    led.leadership.siblings = (1, 2)
+    assert led.leadership.hand_over(led.partition)
+    assert led.group.transfers == [3], "although node 2 is further"
+    led.network.peers.discard(3)
+    assert not led.leadership.hand_over(led.partition)

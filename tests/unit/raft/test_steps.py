@@ -1,7 +1,7 @@
 """The way from any voters to any plan, for up to five voters and two dead nodes."""
 
 from collections.abc import Iterator
-from itertools import combinations
+from itertools import combinations, pairwise, product
 
 import pytest
 
@@ -15,9 +15,11 @@ def replicas(first: int, count: int) -> Replicas:
     return tuple(ReplicaId(node, 0) for node in range(first, first + count))
 
 
-def way(start: Replicas, plan: Replicas, alive: set[ReplicaId], leader: ReplicaId) -> list[Step]:
+def way(
+    start: Replicas, plan: Replicas, alive: set[ReplicaId], leader: ReplicaId, machines=()
+) -> list[Step]:
     """The configurations until nothing changes; a leader that has to go hands over."""
-    goal, steps = Goal(plan, frozenset(plan), len(plan)), [Step(start, ())]
+    goal, steps = Goal(plan, frozenset(plan), len(plan), machines), [Step(start, ())]
     for _ in range(30):
         last = steps[-1]
         fit = alive & {*last.voters, *last.learners}
@@ -72,3 +74,42 @@ def test_no_voter_changes_while_a_copy_is_under_way() -> None:
         Configuration(everybody), goal, plan[0], fit=everybody, answering=everybody, is_copying=True
     )
     assert step == Step(everybody, ())
+
+
+MACHINES = tuple((node, node + 10) for node in range(1, 6))
+
+
+def votes(step):
+    """Of the machines with more than one."""
+    machines = [each.node % 10 for each in step.voters]
+    return len(machines) - len(set(machines))
+
+
+@pytest.mark.parametrize(("size", "planned"), [(1, 1), (1, 3), (3, 3), (3, 5), (5, 3), (3, 1)])
+def test_a_machine_has_two_votes_for_one_step_and_only_while_all_answer(size, planned) -> None:
+    start = replicas(1, size)
+    for moved in product((0, 10), repeat=planned):
+        plan = tuple(ReplicaId(node + step, 0) for node, step in enumerate(moved, 1))
+        everybody = {*start, *plan}
+        for dead, leader in product(
+            [None, *everybody] if min(size, planned) > 1 else [None], start
+        ):
+            if dead == leader:
+                continue
+            steps = way(start, plan, everybody - {dead}, leader, MACHINES)
+            if dead not in plan:
+                assert steps[-1].voters == plan
+            for before, step in pairwise(steps):
+                assert votes(before) + votes(step) <= 1, steps
+                if votes(step):
+                    assert len(step.voters) == planned + 1
+                    assert dead not in step.voters
+
+
+def test_the_second_vote_of_a_machine_ends_also_during_a_copy() -> None:
+    plan = (ReplicaId(11, 0), *replicas(2, 1), *replicas(4, 1))
+    voters = (*plan[:2], *replicas(1, 1), *replicas(3, 1))
+    goal, known = Goal(plan, frozenset(plan), 3, MACHINES), {"fit": voters, "answering": voters}
+    current = Configuration(voters, plan[2:])
+    step = next_configuration(current, goal, plan[1], is_copying=True, **known)
+    assert [each.node for each in step.voters] == [11, 2, 3]

@@ -239,6 +239,11 @@ function Nodes({ status, partitions, access }) {
     },
     { title: "State", kind: "tight", cell: state },
     { title: "Address", kind: "tight mono", cell: (node) => node.client_address ?? NOTHING },
+    status.nodes.some(({ machine }) => machine) && {
+      title: "Machine",
+      kind: "tight mono",
+      cell: ({ machine }) => machine || NOTHING,
+    },
     status.nodes.some(({ zone }) => zone) && { title: "Zone", cell: ({ zone }) => zone },
     {
       title: "Release",
