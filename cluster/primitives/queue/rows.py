@@ -62,6 +62,8 @@ _pack_ready_key: Final = _READY_KEY.pack
 _unpack_ready_key: Final = _READY_KEY.unpack
 _pack_ready: Final = _READY.pack
 _unpack_ready: Final = _READY.unpack_from
+_BODIES: Final = Table.QUEUE_BODY
+_READIES: Final = Table.QUEUE_READY
 _BODY_BYTES: Final[int] = _BODY.size
 _READY_BYTES: Final[int] = _READY.size
 DIGEST_BYTES: Final = 16
@@ -153,7 +155,7 @@ def insert_body(txn: WriteTransaction, queue_id: int, sequence: int, body: Body)
 
 def find_body(txn: ReadTransaction, queue_id: int, sequence: int) -> Body | None:
     key = _pair(queue_id, sequence)
-    row = txn.get(Table.QUEUE_BODY, key)
+    row = txn.get(_BODIES, key)
     if row is None:
         return None
     return _decode_body(key, row)
@@ -178,13 +180,13 @@ def scan_bodies(txn: ReadTransaction, queue_id: int, after: int) -> Iterator[tup
 
 
 def _decode_body(key: bytes, row: bytes) -> Body:
-    stored = unseal(Table.QUEUE_BODY, key, row)
+    stored = unseal(_BODIES, key, row)
     enqueued_at_ms, priority = _unpack_body(stored)
     return Body(enqueued_at_ms, priority, stored[_BODY_BYTES:])
 
 
 def delete_body(txn: WriteTransaction, queue_id: int, sequence: int) -> None:
-    delete_known(txn, Table.QUEUE_BODY, _pair(queue_id, sequence))
+    delete_known(txn, _BODIES, _pair(queue_id, sequence))
 
 
 # --- ready ---
@@ -232,17 +234,18 @@ def first_ready(txn: ReadTransaction, queue: Queue, count: int) -> list[Message]
 
 def decode_ready(key: bytes, row: bytes) -> Message:
     _, priority, sequence = _unpack_ready_key(key)
-    stored = unseal(Table.QUEUE_READY, key, row)
+    stored = unseal(_READIES, key, row)
     deliveries, size = _unpack_ready(stored)
     message = Message(READY, sequence, priority, size)
     message.key = key
     message.deliveries = deliveries
-    _read_more(message, stored, _READY_BYTES)
+    if len(stored) > _READY_BYTES:
+        _read_more(message, stored, _READY_BYTES)
     return message
 
 
 def delete_ready(txn: WriteTransaction, ready: Message) -> None:
-    delete_known(txn, Table.QUEUE_READY, ready.key)
+    delete_known(txn, _READIES, ready.key)
 
 
 # --- delayed and leased ---

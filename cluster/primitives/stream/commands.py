@@ -19,13 +19,12 @@ from cluster.primitives.stream.rows import (
     SEQUENCE_MAX,
     STREAM_KIND,
     Id,
-    Row,
     Stream,
+    append_records,
     encode_headers,
     key_hash_of,
     next_id,
     pack_id,
-    put_record,
     records_prefix,
     topic_of,
     unpack_ids,
@@ -85,7 +84,7 @@ def append(context: Context, command: AppendCommand) -> Result:
     key_hash = 0 if key is None else key_hash_of(key)
     if partition is None:
         partition = key_hash % partitions
-    packed = [(encode_headers(headers), payload) for payload, headers in items]
+    packed = [(encode_headers(each) if each else b"", payload) for payload, each in items]
     first = add_records(context, full, stream, packed, partition=partition, key_hash=key_hash)
     return 0, first[0], first[1]
 
@@ -102,33 +101,18 @@ def add_records(
 ) -> Id:
     """Appends one or more records, given as packed headers and payload; returns the id of the
     first. A given `first` must be after the last id."""
-    before = stream.appended
-    stream.partitions = stream.partition_count
-    ms, sequence = _new_id(context, stream, len(items)) if first is None else first
-    began = (ms, sequence)
-    ordinal, bytes_before = stream.appended, stream.appended_bytes
-    for headers, payload in items:
-        row = Row(
-            (ms, sequence),
-            ordinal,
-            bytes_before,
-            partition,
-            key_hash,
-            headers=headers,
-            payload=payload,
-        )
-        put_record(context.txn, stream, row)
-        sequence += 1
-        ordinal += 1
-        bytes_before += len(payload)
-    stream.last_ms, stream.last_sequence = ms, sequence - 1
-    stream.appended, stream.appended_bytes = ordinal, bytes_before
+    count = len(items)
+    if not stream.partitions:
+        stream.partitions = 1
+    began = _new_id(context, stream, count) if first is None else first
+    append_records(context.txn, stream, began, items, partition=partition, key_hash=key_hash)
     context.streams.changed(full, stream)
-    retain(context, stream, appended=ordinal - before)
+    if stream.max_len or stream.max_bytes:
+        retain(context, stream, appended=count)
     if stream.max_age_ms and not stream.age_timer_ms:
         set_age_timer(context, stream)
     renew_key(context, full, stream)
-    context.touch(topic_of(full), ordinal - before)
+    context.touch(topic_of(full), count)
     return began
 
 

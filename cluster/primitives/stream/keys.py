@@ -40,7 +40,9 @@ def is_hidden(txn: ReadTransaction, full: bytes, stream: Stream, stamp_ms: int) 
 def live_stream(context: Context, full: bytes) -> Stream | None:
     """A stream for a command. A hidden one is deleted now, so that it takes no further record."""
     stream = context.streams.get(context.txn, full)
-    if stream is not None and is_hidden(context.txn, full, stream, context.stamp_ms):
+    if stream is None or not stream.has_key:
+        return stream
+    if is_hidden(context.txn, full, stream, context.stamp_ms):
         kv.remove(context, full[2:], key_of(context.txn, full))
         return None
     return stream

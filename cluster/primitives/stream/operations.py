@@ -65,7 +65,8 @@ def refuse_early(body: NamedBody) -> Refusal | None:
 def _refuse_append_early(body: wire.StreamAppend) -> Refusal | None:
     most = 0
     for item in body.records:
-        most = max(most, len(item.headers))
+        if item.headers:
+            most = max(most, len(item.headers))
     if most > HEADERS_MAX:
         return out_of_range(f"a record with {most} headers: at most {HEADERS_MAX}")
     return reserved(body.stream)
@@ -97,7 +98,7 @@ def to_summary(listed: tuple[bytes, int, int, int, int, int]) -> wire.StreamSumm
 
 
 def _append_arguments(body: wire.StreamAppend) -> Arguments:
-    records = tuple((item.payload, item.headers) for item in body.records)
+    records = tuple([(item.payload, item.headers) for item in body.records])
     return body.namespace, body.stream, records, body.partition, body.partition_key
 
 

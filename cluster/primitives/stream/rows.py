@@ -47,6 +47,8 @@ _unpack_record: Final = _RECORD.unpack_from
 _unpack_key: Final = _KEY.unpack
 _pack_id: Final = _ID.pack
 _RECORD_BYTES: Final[int] = _RECORD.size
+_RECORDS: Final = Table.STREAM_RECORDS
+"""A member of an enum is slow to look up."""
 _WORD: Final = 64
 SEQUENCE_MAX: Final = 2**64 - 1
 
@@ -169,7 +171,7 @@ class Head:
     __slots__ = ("id", "key_hash", "ordinal", "size")
 
     def __init__(self, key: bytes, row: bytes) -> None:
-        body = unseal(Table.STREAM_RECORDS, key, row)
+        body = unseal(_RECORDS, key, row)
         ids: tuple[int, int, int] = _unpack_key(key)
         fields: tuple[int, int, int, int, int] = _unpack_record(body)
         self.id: Id = (ids[1], ids[2])
@@ -246,8 +248,40 @@ def put_record(txn: WriteTransaction, stream: Stream, row: Row) -> None:
     head = _pack_record(row.ordinal, row.bytes_before, partition, row.key_hash, len(headers))
     txn.put(Table.STREAM_RECORDS, key, seal(key, head + headers + row.payload))
     if stream.partitions > 1:
-        key = _PART_KEY.pack(stream.stream_id, partition, ms, sequence)
-        txn.put(Table.STREAM_PARTS, key, seal(key, b""))
+        _put_part(txn, stream.stream_id, partition, ms, sequence)
+
+
+def append_records(
+    txn: WriteTransaction,
+    stream: Stream,
+    first: Id,
+    items: list[tuple[bytes, bytes]],
+    *,
+    partition: int,
+    key_hash: int,
+) -> None:
+    """Like `put_record` for packed headers and payloads, with consecutive ids from `first` on.
+    Also counts them in `stream`."""
+    ms, sequence = first
+    stream_id, ordinal, bytes_before = stream.stream_id, stream.appended, stream.appended_bytes
+    for headers, payload in items:
+        key = _record_key(stream_id, ms, sequence)
+        head = _pack_record(ordinal, bytes_before, partition, key_hash, len(headers))
+        txn.put(_RECORDS, key, seal(key, head + headers + payload))
+        if stream.partitions > 1:
+            _put_part(txn, stream_id, partition, ms, sequence)
+        sequence += 1
+        ordinal += 1
+        bytes_before += len(payload)
+    stream.last_ms, stream.last_sequence = ms, sequence - 1
+    stream.appended, stream.appended_bytes = ordinal, bytes_before
+
+
+def _put_part(
+    txn: WriteTransaction, stream_id: int, partition: int, ms: int, sequence: int
+) -> None:
+    key = _PART_KEY.pack(stream_id, partition, ms, sequence)
+    txn.put(Table.STREAM_PARTS, key, seal(key, b""))
 
 
 def find_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row | None:
@@ -262,10 +296,10 @@ def find_content(
 ) -> tuple[int, bytes, bytes] | None:
     """Like `find_record`, but only partition, headers and payload."""
     key = _record_key(stream_id, ms, sequence)
-    row = txn.get(Table.STREAM_RECORDS, key)
+    row = txn.get(_RECORDS, key)
     if row is None:
         return None
-    body = unseal(Table.STREAM_RECORDS, key, row)
+    body = unseal(_RECORDS, key, row)
     fields: tuple[int, int, int, int, int] = _unpack_record(body)
     end = _RECORD_BYTES + fields[4]
     return fields[2], body[_RECORD_BYTES:end], body[end:]
