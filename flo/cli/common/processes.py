@@ -34,6 +34,27 @@ def describe_exit(code: int) -> str:
     return f"was killed by {names.get(-code, f'signal {-code}')}"
 
 
+class Backoff:
+    """The pauses before a process that has crashed is started again."""
+
+    def __init__(self) -> None:
+        self._pause_s = 0.0
+        self.resume_at = -inf
+
+    def note_crash(self) -> float:
+        """Returns the pause before the next start. A single crash has none."""
+        now = monotonic()
+        if now - self.resume_at < _STABLE_S:
+            self._pause_s = min(max(2 * self._pause_s, _BACKOFF_FIRST_S), _BACKOFF_MAX_S)
+        else:
+            self._pause_s = 0.0
+        self.resume_at = now + self._pause_s
+        return self._pause_s
+
+    def end(self) -> None:
+        self.resume_at = -inf
+
+
 class Member(Protocol):
     process: "subprocess.Popen[bytes]"
     is_retiring: bool
@@ -50,13 +71,12 @@ class ProcessGroup(Generic[_M]):
         self._size = size
         self._start = start
         self.members: list[_M] = []
-        self._backoff_s = 0.0
-        self._resume_at = -inf
+        self.backoff = Backoff()
 
     def fill(self, most: int | None = None) -> None:
         """Starts what is missing, unless a backoff is under way. Retiring processes do not count
         until there are twice as many processes as wanted. Raises OSError."""
-        if monotonic() < self._resume_at:
+        if monotonic() < self.backoff.resume_at:
             return
         members = self.members
         missing = (most or self._size) - sum(not each.is_retiring for each in members)
@@ -69,19 +89,6 @@ class ProcessGroup(Generic[_M]):
         for each in ended:
             self.members.remove(each)
         return ended
-
-    def back_off(self) -> float:
-        """Notes a crash, and returns the pause before the next start. A single crash has none."""
-        now = monotonic()
-        if now - self._resume_at < _STABLE_S:
-            self._backoff_s = min(max(2 * self._backoff_s, _BACKOFF_FIRST_S), _BACKOFF_MAX_S)
-        else:
-            self._backoff_s = 0.0
-        self._resume_at = now + self._backoff_s
-        return self._backoff_s
-
-    def end_backoff(self) -> None:
-        self._resume_at = -inf
 
     def kill(self) -> None:
         """Kills all members, and waits for them."""

@@ -165,7 +165,7 @@ class Supervisor:
         if is_fatal:
             self._code = self._code or code
             self._stop(Order.RETIRE)
-        elif pause_s := self._group.back_off():
+        elif pause_s := self._group.backoff.note_crash():
             _logger.warning("the next process starts in %g s", pause_s)
 
     def _drain(self) -> None:
@@ -182,7 +182,7 @@ class Supervisor:
         if not self._is_stopping:
             _logger.info("reloading: %s has changed", path)
             self._is_proven = self._awaits_change = False
-            self._group.end_backoff()
+            self._group.backoff.end()
             for child in self._group.members:
                 child.order(Order.RETIRE)
 

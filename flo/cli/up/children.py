@@ -1,6 +1,5 @@
 """Runs the nodes of a local cluster as processes."""
 
-import asyncio
 import json
 import os
 import re
@@ -8,12 +7,15 @@ import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from flo.cli.common.processes import describe_exit, module_command
-from flo.cli.node import STOP_TIMEOUT_S
+from flo.cli.common.node_process import EXIT_WITH_PARENT, READY_LINE, NodeProcess, flo_program
+from flo.cli.common.processes import describe_exit
 from flo.cli.up.ports import HOST, IRONFLOW_PORT_DISTANCE, PEER_PORT_DISTANCE, is_free
 
-_READY_LINE = b"flo node ready"
+if TYPE_CHECKING:
+    import asyncio
+
 _PREFIX = re.compile(r"flo node: |\d{4}-\S+Z [A-Z]+ ")
 """What a node writes before a message: its name, or time and level."""
 _LOG_END_BYTES = 4096
@@ -21,13 +23,14 @@ _LOG_END_BYTES = 4096
 
 def node_program() -> tuple[str, ...]:
     """The command that starts a node with this program's own modules."""
-    return (*module_command("flo.cli"), "node", "--exit-with-parent")
+    return (*flo_program(), "node", EXIT_WITH_PARENT)
 
 
-class Child:
+class Child(NodeProcess):
     """One node: its process and its log."""
 
     def __init__(self, node_id: int, base_port: int, data_dir: Path) -> None:
+        super().__init__()
         self.node_id = node_id
         self.port = base_port + node_id - 1
         self.peer_port = self.port + PEER_PORT_DISTANCE
@@ -36,8 +39,6 @@ class Child:
         """False if that port was taken at the start, which the node bears."""
         self.data_dir = data_dir / f"node-{node_id}"
         self.log = data_dir / f"node-{node_id}.log"
-        self.ready = False
-        self.process: asyncio.subprocess.Process | None = None
         self._arguments: tuple[str, ...] = ()
 
     @property
@@ -62,66 +63,26 @@ class Child:
             *arguments,
         )
         with self.log.open("ab") as log:
-            self.process = await asyncio.create_subprocess_exec(
-                *(program or node_program()),
-                *self._arguments,
-                stdin=asyncio.subprocess.PIPE,
-                stdout=asyncio.subprocess.PIPE,
-                stderr=log,
-                # Ctrl-C must only reach this process, which then stops the nodes.
-                start_new_session=True,
-            )
+            await self.spawn((*(program or node_program()), *self._arguments), log)
 
     @property
     def command(self) -> str:
         """The command that starts this node again in another terminal."""
         return shlex.join(("flo", "node", *self._arguments))
 
-    @property
-    def pid(self) -> int:
-        """The id of the process, even after it has ended."""
-        return self._started().pid
-
-    @property
-    def ended(self) -> bool:
-        """Whether the process has ended."""
-        return self.process is not None and self.process.returncode is not None
-
     async def watch(self, news: "asyncio.Queue[Child]") -> None:
         """Copies the node's output to its log, and reports when it is ready and when it ends."""
-        process = self._started()
-        assert process.stdout is not None, "stdout is a pipe"
         with self.log.open("ab", buffering=0) as log:
-            while line := await process.stdout.readline():
+            async for line in self.lines():
                 with suppress(OSError):  # The disk may be full.
                     log.write(line)
-                if line.startswith(_READY_LINE):
-                    self.ready = True
+                if line.startswith(READY_LINE):
                     news.put_nowait(self)
-        await process.wait()
         news.put_nowait(self)
-
-    async def stop(self) -> None:
-        """Sends SIGTERM, and SIGKILL after a timeout."""
-        process = self._started()
-        with suppress(ProcessLookupError):
-            process.terminate()
-            try:
-                async with asyncio.timeout(STOP_TIMEOUT_S):
-                    await process.wait()
-            except TimeoutError:
-                process.kill()
-        await process.wait()
-
-    def kill(self) -> None:
-        """Sends SIGKILL."""
-        with suppress(ProcessLookupError):
-            self._started().kill()
 
     def obituary(self) -> str:
         """Describes how the node ended, with the last line of its output."""
-        code = self._started().returncode
-        assert code is not None, "the node has ended"
+        code = self.exit_code
         last = "" if code < 0 else f": {self._last_words()}"
         return f"node {self.node_id} {describe_exit(code)}{last} (see {self.log})"
 
@@ -134,7 +95,3 @@ class Child:
         with suppress(ValueError, LookupError, TypeError):  # Unless the log is JSON.
             return str(json.loads(lines[-1])["message"]).splitlines()[-1]
         return _PREFIX.sub("", lines[-1].lstrip(), count=1)
-
-    def _started(self) -> asyncio.subprocess.Process:
-        assert self.process is not None, "start comes first"
-        return self.process

@@ -99,8 +99,7 @@ async def _up(
             return
         # A second signal kills the nodes at once.
         for child in children:
-            if child.process is not None:
-                child.kill()
+            child.kill()
 
     on_stop_signals(stop)
     try:
