@@ -28,17 +28,23 @@ class HeldPorts:
     are released at once.
     """
 
-    def __init__(self, count: int) -> None:
+    def __init__(self, count: int, *, adjacent: bool = False) -> None:
+        """At most 100 can be `adjacent`."""
         self.numbers: list[int] = []
         self._sockets: list[socket.socket] = []
         rng = SystemRandom()
         while len(self.numbers) < count:
             each = socket.socket()
-            port = rng.choice(PORTS)
+            port = self.numbers[-1] + 1 if adjacent and self.numbers else rng.choice(PORTS)
             try:
+                if adjacent and port not in PORTS:
+                    raise OSError("the port is not for tests")
                 each.bind((HOST, port))
             except OSError:
                 each.close()
+                if adjacent:
+                    self.close()
+                    self.numbers, self._sockets = [], []
                 continue
             # Not earlier: otherwise two reservations could share a port too.
             each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -11,6 +11,7 @@ from cluster.assembly.core import IDLE_TICK_S, TICK_S, Assembly
 from cluster.assembly.data import NodeData
 from cluster.assembly.recoverability import others_of
 from cluster.config.certificates import Certificates
+from cluster.config.machine import socket_folder
 from cluster.control.address_book import AddressBook
 from cluster.control.admission import own_identity
 from cluster.control.devices import Devices
@@ -30,6 +31,7 @@ from cluster.membership.cluster_identity import IdentityKeeper
 from cluster.membership.join_requests import Reception
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.monitor.event_log import Chronicle, look_at
+from cluster.monitor.machine import MachineMonitor
 from cluster.monitor.monitor import Monitor
 from cluster.monitor.sources import Sources
 from cluster.peers.config import PeerConfig
@@ -76,7 +78,8 @@ class NodeCore:
         self._failed = False
         self._launch_engine = engine
         self.engine: Supervisor | None = None
-        self._api = ApiPort(Address(config.listen.host, config.ironflow_port), self._clock)
+        api = Address(config.listen.host, config.ironflow_port)
+        self._api = ApiPort(api, self._clock, is_shared=config.public_listen is not None)
         self._tick_timer: asyncio.TimerHandle | None = None
         self._tick_due = 0.0
         self.certificates: Certificates | None = None
@@ -185,6 +188,7 @@ class NodeCore:
                 secret=config.secret,
                 # A closed link starts elections, so it must outlast every allowed pause.
                 dead_after_s=4 * config.election_timeout_s,
+                socket_folder=socket_folder(config),
             ),
             handler,
             addresses_of=topology.addresses_of,
@@ -261,10 +265,13 @@ class NodeCore:
         )
         self._reports = handler.reports
         self._duties = Duties(self._parts, topology, handler.reports, self._api)
-        self._gateway = self._new_gateway(topology)
+        self._gateway = self._new_gateway(topology, handler)
         self._parts.turns.on_answered = self._gateway.flush
         self.monitor = self._new_monitor(topology)
-        self._http = HttpServer(config, self._gateway, self.monitor)
+        machine = None
+        if config.public_listen is not None:
+            machine = MachineMonitor(self.monitor, topology, handler.calls)
+        self._http = HttpServer(config, self._gateway, self.monitor, machine)
 
     def _new_monitor(self, topology: Topology) -> Monitor:
         sources = Sources(
@@ -280,12 +287,13 @@ class NodeCore:
         )
         return Monitor(sources)
 
-    def _new_gateway(self, topology: Topology) -> Gateway:
+    def _new_gateway(self, topology: Topology, handler: NodePeerHandler) -> Gateway:
         config = self.config
         flo = partial(FloDoor, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
         pool = Pool(self.router, self._loop.call_soon)
         server = Server(config, self._clock, SystemRandom(), self._parts.broadcast)
         server.voter_count = lambda: min([len(each) for each in topology.replicas])
+        server.cursors.share(handler.calls)
         resp = partial(RespDoor, server, pool)
         return Gateway(
             self.router, config.limits, self._loop, new_door=flo, serial_doors={FIRST_BYTE: resp}
@@ -297,6 +305,9 @@ class NodeCore:
         taken: OSError | None = None
         try:
             self._client_port = await self._gateway.listen(listen.host, listen.port, tls)
+            if self.config.public_listen is not None:
+                listen = self.config.public_listen
+                await self._gateway.listen_shared(listen.host, listen.port)
             if self.config.plain_listen is not None:
                 listen, option = self.config.plain_listen, "--plain-listen"
                 await self._gateway.listen_plain(listen.host, listen.port)

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.node")
 
+EXIT_FAILED = 3
 EXIT_REMOVED = 5
 """Service managers do not start the node again after it."""
 _COLLECT_AFTER_OBJECTS = 20_000
@@ -56,10 +57,10 @@ def run(
     try:
         return uvloop.run(_run(config, command, signals, notify or _tell_nobody))
     except StartError as error:
-        _say_why_it_ends(error)
-        return 3
+        say_why_it_ends(error, config)
+        return EXIT_FAILED
     except NodeRemovedError as removed:
-        _say_why_it_ends(removed)
+        say_why_it_ends(_as_member(removed, config), config)
         return EXIT_REMOVED
 
 
@@ -86,17 +87,18 @@ async def _run(
     gc.collect()
     gc.freeze()
     gc.set_threshold(_COLLECT_AFTER_OBJECTS)
+    shared = "" if config.public_listen is None else f"{config.public_listen} and "
     _say(
         sys.stdout,
-        f"flo node ready: id {node.config.node_id}, clients {config.listen}, peers"
+        f"flo node ready: id {node.config.node_id}, clients {shared}{config.listen}, peers"
         f" {config.peer_listen}, data {config.data_dir}, {build()}",
     )
     notify("READY=1")
     failure = await ended
     notify("STOPPING=1")
     if failure is not None and not isinstance(failure, NodeRemovedError):
-        _say_why_it_ends(failure)
-        return 3
+        say_why_it_ends(failure, config)
+        return EXIT_FAILED
     logger.info("stopping")
     await node.hand_over()
     await node.stop()
@@ -110,11 +112,22 @@ def _call_soon(loop: asyncio.AbstractEventLoop, callback: "Callable[[], None]") 
         loop.call_soon_threadsafe(callback)
 
 
-def _say_why_it_ends(error: Exception) -> None:
+def _as_member(removed: NodeRemovedError, config: "NodeConfig") -> NodeRemovedError:
+    """The directory of member 0 has those of the others in it."""
+    if config.public_listen is None:
+        return removed
+    when = "" if config.member else " when all members of this machine have been removed"
+    return NodeRemovedError(
+        f"this member was removed from its cluster. {config.data_dir} can be deleted{when}"
+    )
+
+
+def say_why_it_ends(error: Exception, config: "NodeConfig") -> None:
     if is_json():
         logger.critical("%s", error)
     else:
-        _say(sys.stderr, f"flo node: {error}")
+        member = "" if config.public_listen is None else f"member {config.member}: "
+        _say(sys.stderr, f"flo node: {member}{error}")
 
 
 def _say(stream: TextIO, line: str) -> None:

@@ -162,8 +162,8 @@ def _by(label: str, title: str, unit: str, query: str) -> Panel:
     return Panel(title, unit, legend, query)
 
 
-def _per_node(title: str, unit: str, metric: str) -> Panel:
-    return _by("instance", title, unit, f"sum by (instance) ({_of(metric)})")
+def _per_node(title: str, unit: str, metric: str, over_members: str = "sum") -> Panel:
+    return _by("instance", title, unit, f"{over_members} by (instance) ({_of(metric)})")
 
 
 def _p99(title: str, metric: str, by: str) -> Panel:
@@ -244,7 +244,7 @@ _SECTIONS: dict[str, list[Panel]] = {
         _per_node("Log", "bytes", "flo_log_bytes"),
     ],
     "Machines": [
-        _per_node("Free disk space", "bytes", "flo_disk_free_bytes"),
+        _per_node("Free disk space", "bytes", "flo_disk_free_bytes", "min"),
         _p99("Syncs", "flo_log_sync_duration_seconds", "instance"),
         _p99("Event loop delay", "flo_event_loop_delay_seconds", "instance"),
         _by("instance", "Processor", "percentunit", _rate("process_cpu_seconds_total", "instance")),

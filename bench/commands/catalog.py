@@ -10,6 +10,7 @@ from bench.commands.ironflow import ironflow
 from bench.commands.liveness import liveness
 from bench.commands.members import members, rolling
 from bench.commands.peers import peers
+from bench.commands.processes import processes
 from bench.commands.projections import projections
 from bench.commands.redis import redis
 from bench.commands.run import run
@@ -23,7 +24,7 @@ COMMANDS = {
     for command in (
         *(run, compare, plot, peers, redis, http, access, runs, sleepers, find, workflows),
         *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
-        *(liveness, backup, storage, idle, client_cost, queue_length, scaling),
+        *(liveness, backup, storage, idle, client_cost, queue_length, scaling, processes),
     )
 }
 COUNTERS_ELSEWHERE = (

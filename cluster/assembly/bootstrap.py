@@ -44,8 +44,8 @@ async def join(config: NodeConfig) -> None:
     if not config.join or is_founded(config.data_dir):
         return
     _check_settings(config)
-    await _check_free(config.listen, "--listen")
-    await _check_free(config.peer_listen, "--peer-listen")
+    await check_address_free(config.listen, "--listen")
+    await check_address_free(config.peer_listen, "--peer-listen")
     try:
         with closing(NewDirectory(config.data_dir)) as directory:
             welcome = await _Asking(config, directory.incarnation).until_answered()
@@ -136,7 +136,7 @@ def _check_settings(config: NodeConfig) -> None:
         raise StartError(f"cannot join {own}, which is this node: give --join another node")
 
 
-async def _check_free(address: Address, option: str) -> None:
+async def check_address_free(address: Address, option: str) -> None:
     """A member that cannot start would have to be removed again."""
     loop = asyncio.get_running_loop()
     try:

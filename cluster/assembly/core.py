@@ -275,6 +275,8 @@ class Assembly:
         self.broadcast = self._handler.broadcast
         self.broadcast.devices = devices
         self.dispatcher.on_tick.append(self.broadcast.tick)
+        self._handler.calls.devices = devices
+        self.dispatcher.on_tick.append(self._handler.calls.tick)
         self._handler.attach(
             partitions=self.groups,
             forwarding=self.forwarding,

@@ -56,6 +56,8 @@ class NodeConfig:
         two replicas of a partition are planned on one machine. Empty: a machine of its own.
     member: the number of this node on its machine. All but 0 need `join` with another member.
     member_count: how many members the machine runs. They share the budgets in `limits`.
+    public_listen: a second address like `listen`, which the members of a machine share. They then
+        share their other ports for clients too.
     partition_count: fixed when the cluster is bootstrapped. If omitted, an existing `data_dir`
         tells it, and likewise `replication`.
     replication: replicas of each partition; 3, or the number of nodes if less.
@@ -125,6 +127,7 @@ class NodeConfig:
     machine: str
     member: int
     member_count: int
+    public_listen: Address | None
     _given: tuple[int | None, int | None] = field(init=False, repr=False, compare=False)
     """`partition_count` and `replication`; None for one that was left out."""
 
@@ -163,6 +166,7 @@ class NodeConfig:
         machine: str = "",
         member: int = 0,
         member_count: int = 1,
+        public_listen: Address | str | None = None,
     ) -> None:
         listen = address_of("listen", listen)
         place = place_of(node_id, listen, peer_listen, members, join)
@@ -178,6 +182,7 @@ class NodeConfig:
             "trusted_networks": trusted_networks_of(trusted_networks),
             "tls": tls,
             "plain_listen": optional_address("plain_listen", plain_listen),
+            "public_listen": optional_address("public_listen", public_listen),
             "dialect_listen": listeners_of(dialect_listen),
             "advertise": optional_address("advertise", advertise),
             "ironflow_port": place.ironflow_port(ironflow_port, listen),

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, cast
 
+from cluster.config.machine import MEMBERS_FOLDER, SOCKETS_FOLDER
 from cluster.control import holdings
 from cluster.control.document import Document, document_of
 from cluster.control.founding import FoundingConfig
@@ -36,6 +37,8 @@ _LOCK_FILE: Final = "lock"
 _FIRST_FILES: Final = (PEERS_FILE, holdings.FILE, holdings.REPAIR_FILE, MEMBERS_FILE, _JOINING_FILE)
 _HARMLESS: Final = {
     "lost+found",
+    MEMBERS_FOLDER,
+    SOCKETS_FOLDER,
     ".DS_Store",
     _LOCK_FILE,
     *_FIRST_FILES,
@@ -124,6 +127,18 @@ def read_standing(directory: Path) -> Standing | None:
     node_id, founding = cast("int", content["node_id"]), founding_of(content)
     is_founder = read_holdings(directory, content).is_founder
     return Standing(node_id, founding, is_founder, read_members(directory))
+
+
+def is_removed(directory: Path) -> bool:
+    """Whether a directory says that its node was removed; false if it cannot be read."""
+    try:
+        content = read_founding_file(directory / FOUNDING_FILE)
+        if read_holdings(directory, content).is_removed:
+            return True
+        document = read_members(directory)
+    except DataDirectoryError:
+        return False
+    return document is not None and document.is_removed(cast("int", content["node_id"]))
 
 
 def read_holdings(directory: Path, content: Mapping[str, object]) -> holdings.Holdings:

@@ -68,6 +68,7 @@ class Gateway:
         self._has_counted = False
         """`_unsent` was counted since the last flush."""
         self._servers: list[asyncio.Server] = []
+        self._is_shared = False
         self._dialects: dict[int, Dialect] = {}
         """By the ports that have one."""
         self.handshakes: Handshakes | None = None
@@ -93,6 +94,15 @@ class Gateway:
         self._connections_max = min(self.limits.connections_max, max(1, files - handshakes.most))
         return await self._listen(handshakes.accept, host, port)
 
+    async def listen_shared(self, host: str, port: int) -> None:
+        """After `listen`: the same at a port that other processes share, as all later ones."""
+        self._is_shared = True
+        handshakes = self.handshakes
+        if handshakes is None:
+            await self._listen(self._new_connection, host, port)
+        else:
+            await self._listen(handshakes.accept, host, port)
+
     async def listen_plain(self, host: str, port: int) -> int:
         """The same for a second address, without TLS and for Flo's own protocol alone."""
         return await self._listen(self._new_plain_connection, host, port)
@@ -117,7 +127,7 @@ class Gateway:
     async def _listen(
         self, new_protocol: "Callable[[], asyncio.BaseProtocol]", host: str, port: int
     ) -> int:
-        server = await listen(self.loop, new_protocol, host, port)
+        server = await listen(self.loop, new_protocol, host, port, is_shared=self._is_shared)
         self._servers.append(server)
         self.outer_address = outer_address(server) or self.outer_address
         return port_of(server)

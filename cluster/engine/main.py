@@ -54,7 +54,7 @@ def main(argument: str) -> NoReturn:
     settings = json.loads(argument)
     _end_with(settings["parent"])
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # The node gets it too, and stops its engine.
-    log_to_stderr(as_json=settings["as_json"])
+    log_to_stderr(as_json=settings["as_json"], member=settings.get("member"))
     faulthandler.enable()
     try:
         _limit()

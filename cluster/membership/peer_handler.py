@@ -19,6 +19,7 @@ from cluster.raft.timing import Timing
 from cluster.raft.types import ELECTION_TIMEOUT_S
 from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
 from cluster.routing.messages import FORWARD_KINDS
+from cluster.routing.node_calls import CALL, CALL_ANSWER, NodeCalls
 from cluster.services.access import ACCESS
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.clocks import PeerClocks
@@ -75,6 +76,7 @@ class NodePeerHandler:
         self.reports = Reports(clock)
         self.pulses = Pulses(self.timing, election_timeout_s)
         self.broadcast = Broadcast(clock, self.timing)
+        self.calls = NodeCalls(clock)
         self._partitions: Mapping[int, LocalPartition] = {}
         self._takes_part: set[int] = set()
         self._forwarding: Forwarding
@@ -142,6 +144,7 @@ class NodePeerHandler:
         if identity.level >= PULSES:
             self.pulses.connected(node_id)
         self.broadcast.connected(node_id, identity.level)
+        self.calls.connected(node_id, identity.level)
         if self._access is not None and identity.level >= ACCESS_LEVEL:
             self._forwarding.unheard.add(node_id)
             self._access.connected(node_id)
@@ -177,6 +180,7 @@ class NodePeerHandler:
                 self._request_turn(number)
         self._forwarding.peer_lost(node_id)
         self.broadcast.disconnected(node_id)
+        self.calls.disconnected(node_id)
         self._dispatcher.peer_changed()
 
     def on_refused(self, node_id: "NodeId", refused: "Refused") -> None:
@@ -211,6 +215,9 @@ class NodePeerHandler:
             return
         if kind in (QUESTION, ANSWER):
             self.broadcast.receive(node_id, message)
+            return
+        if kind in (CALL, CALL_ANSWER):
+            self.calls.receive(node_id, message)
             return
         if kind == NEWS:
             self.news.hear(node_id, message)

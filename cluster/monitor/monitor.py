@@ -173,6 +173,16 @@ class Monitor:
             self._issues, self._issues_until = self._find_issues(now), now + _ISSUES_GOOD_S
         return list(self._issues)
 
+    def issues_for_machine(self) -> list[str]:
+        """The same, but a further member does not hold its machine back while it takes replicas
+        over from others: after an upgrade, those of all machines may join at once."""
+        issues, topology = self.issues(), self._sources.topology
+        if not issues or not self._sources.config.member or self.is_stopping or self._is_closed():
+            return issues
+        unready = self._unready(self._clock.monotonic())
+        is_missed = any(topology.node_id in topology.groups[number] for number in unready)
+        return issues if is_missed or not unready else []
+
     def _lacking(self) -> list[int]:
         """The planned replicas that a start waits for. Later ones do not count: a removal gives
         all other nodes new copies at once, and a load balancer would be left without any."""
@@ -229,7 +239,7 @@ class Monitor:
     async def metrics(self, accept: str, only: frozenset[bytes] | None = None) -> tuple[bytes, str]:
         """The body and content type of a scrape with this Accept header. With `only`, it has no
         series of other namespaces."""
-        content_type = _chosen_by(accept)
+        content_type = content_type_for(accept)
         scrape = self._scrapes.get((content_type, only))
         if scrape is None or scrape.done():
             scrape = asyncio.create_task(self._scrape(content_type, only), name="flo scrape")
@@ -238,6 +248,15 @@ class Monitor:
         return await asyncio.shield(scrape), content_type
 
     async def _scrape(self, content_type: str, only: frozenset[bytes] | None) -> bytes:
+        survey, found = await self._read(only)
+        return await asyncio.to_thread(_written, found, survey, self._led(), content_type)
+
+    async def families(self, only: frozenset[bytes] | None) -> object:
+        """The same as plain data, for `cluster.monitor.exposition.merged`."""
+        survey, found = await self._read(only)
+        return await asyncio.to_thread(_families, found, survey, self._led())
+
+    async def _read(self, only: frozenset[bytes] | None) -> tuple[Survey, Readings]:
         survey = await self._surveyor.recent()
         if only is not None:
             survey = survey.within(only)
@@ -253,7 +272,7 @@ class Monitor:
             readings.read_ends(self._ends, only, found)
             found.add("flo_snapshot_bytes", (), self._disk.snapshot_bytes())
             found.add_histogram("flo_event_loop_delay_seconds", (), self._delays)
-        return await asyncio.to_thread(_written, found, survey, self._led(), content_type)
+        return survey, found
 
     def _led(self) -> set[int]:
         partitions = self._parts.partitions.items()
@@ -272,7 +291,14 @@ def _written(found: Readings, survey: Survey, led: set[int], content_type: str) 
     return written(found.series, as_openmetrics=content_type == OPENMETRICS)
 
 
-def _chosen_by(accept: str) -> str:
+def _families(found: Readings, survey: Survey, led: set[int]) -> object:
+    from cluster.monitor.exposition import families
+
+    readings.read_survey(survey, led, found)
+    return families(found.series)
+
+
+def content_type_for(accept: str) -> str:
     """OpenMetrics if the client names it, and does not like the text format better."""
     qualities: dict[str, float] = {}
     for part in accept.lower().split(","):

@@ -3,6 +3,7 @@
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Protocol
 
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
@@ -41,6 +42,8 @@ class PeerConfig:
     unauthenticated_max: int = 64
     """Maximum accepted connections with an unfinished handshake; further ones are closed at
     once."""
+    socket_folder: Path | None = None
+    """Where the members of this machine have their Unix sockets."""
 
     def __post_init__(self) -> None:
         if self.identity.node_id in self.peers:

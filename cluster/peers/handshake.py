@@ -42,6 +42,8 @@ _MAGIC = b"FLO PEER"
 _HELLO = Struct(f"<8sHBB4x{NONCE_BYTES}s")
 _OFFERS_TLS = 1
 """A flag. Releases before 0.8.0 have padding there, which they ignore but put under the proof."""
+_IS_LOCAL = 2
+"""A flag, on a Unix socket alone."""
 _HELLO_BYTES = _HELLO.size
 _MAC_BYTES = 32
 _PROOF_BYTES = IDENTITY_BYTES + _MAC_BYTES
@@ -86,10 +88,12 @@ class Handshake:
         verify: Verify,
         certificate: Certificate | None = None,
         rejections: int = 0,
+        is_local: bool = False,
     ) -> None:
         """`secret` is the whole content of the secret file. `nonce` must be fresh and random;
         `verify` checks the peer's proven identity. With a `certificate`, TLS is offered.
-        `rejections` is how often this peer has not accepted a proof."""
+        `rejections` is how often this peer has not accepted a proof. `is_local` says that the
+        connection is a Unix socket, which needs no certificate."""
         assert len(nonce) == NONCE_BYTES, len(nonce)
         self.done = False
         self.peer: Identity | None = None
@@ -103,10 +107,11 @@ class Handshake:
         self._secret = offered[rejections % len(offered)]
         self._rejections = rejections
         self._verify = verify
-        self._certificate = certificate
+        self._certificate = None if is_local else certificate
+        self.is_local = is_local
         self._identity = encode_identity(identity)
         self._supplement = encode_supplement(identity)
-        flags = 0 if certificate is None else _OFFERS_TLS
+        flags = _IS_LOCAL if is_local else 0 if certificate is None else _OFFERS_TLS
         self._hello = _HELLO.pack(_MAGIC, HANDSHAKE_VERSION, role, flags, nonce)
         self._transcript = b""
         self._has_proved = False
@@ -166,12 +171,15 @@ class Handshake:
             )
         if role == self._role:
             raise HandshakeError("it sent our own kind of greeting back")
+        if bool(flags & _IS_LOCAL) != self.is_local:
+            raise HandshakeError("one side is on a Unix socket, the other on TCP")
         accepts = self._role is Role.ACCEPTOR
         if self._certificate is not None and flags & _OFFERS_TLS:
             try:
                 self.tls = Tls(self._certificate.contexts, accepts=accepts)
             except OSError as error:
                 raise HandshakeError(no_tls(error)) from error
+        if self.tls is not None or self.is_local:
             self._identity += self._supplement
             self._wanted += SUPPLEMENT_BYTES
         else:
@@ -198,7 +206,7 @@ class Handshake:
             peer = decode_identity(identity[:IDENTITY_BYTES])
         except IdentityError as error:
             raise HandshakeError(f"it sent a bad identity: {error}") from error
-        if self.tls is not None:
+        if self.tls is not None or self.is_local:
             peer = with_supplement(peer, identity[IDENTITY_BYTES:])
         self.peer = peer
         self.refused_by_us = self._refuse_clear(peer) or self._verify(peer)

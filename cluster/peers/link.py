@@ -85,7 +85,7 @@ class Link(asyncio.Protocol):
         self._frame_room_bytes = limits.frame_bytes_max - FRAME_OVERHEAD_BYTES
         self._decoder = FrameDecoder(limits.frame_bytes_max)
         self._tls: Tls | None = None
-        """Set when the handshake is done, unless the peer's release knows no TLS."""
+        """Set by the handshake, but not on a Unix socket, nor for a release without TLS."""
         self._transport: asyncio.Transport
 
     # Called by the event loop

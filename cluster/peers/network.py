@@ -18,6 +18,7 @@ from cluster.peers.guests import GUEST, VISIT_S, Guest, OnGuest
 from cluster.peers.handshake import NONCE_BYTES, Handshake, Role
 from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.peers.link import Link, LinkLimits
+from cluster.peers.local_sockets import LocalSockets
 from cluster.peers.packing import pack_message
 from cluster.peers.timers import LoopTimers, Timer, Timers
 from cluster.peers.troubles import TroubleLog, logger
@@ -89,6 +90,8 @@ class PeerNetwork:
         self._troubles = TroubleLog()
         self._stopping = False
         self._server: asyncio.Server | None = None
+        self._local: LocalSockets | None = None
+        self._local_server: asyncio.Server | None = None
         self._dialers = Dialers(config, self._dial, self._timers, random)
         self.on_guest: OnGuest | None = None
         """Answers nodes that ask to join."""
@@ -110,8 +113,23 @@ class PeerNetwork:
             )
         except (OSError, UnicodeError) as error:
             raise _listen_error(config.listen, error) from error
+        await self._listen_locally()
         self._dialers.start()
         self._schedule_tick()
+
+    async def _listen_locally(self) -> None:
+        folder = self._config.socket_folder
+        if folder is None:
+            return
+        try:
+            local = LocalSockets(folder, self._config.identity.node_id)
+        except OSError as error:
+            logger.warning("no Unix socket in %s, so members use TCP and TLS: %s", folder, error)
+            return
+        self._local = local
+        self._local_server = await asyncio.get_running_loop().create_unix_server(
+            partial(self._new_link, 0, True), sock=local.listener
+        )
 
     async def close(self) -> None:
         """Closes every connection and stops; nothing is running when this returns."""
@@ -119,15 +137,19 @@ class PeerNetwork:
         if self._tick_timer is not None:
             self._tick_timer.cancel()
         self._dialers.follow(())
-        if self._server is not None:
-            await stop_listening(self._server)
+        servers = [each for each in (self._server, self._local_server) if each is not None]
+        for server in servers:
+            await stop_listening(server)
         await self._dialers.ended()
         for link in tuple(self._open):
             link.drop("this node is stopping")
             await link.closed.wait()
         self._links.clear()
-        if self._server is not None:
-            await self._server.wait_closed()
+        for server in servers:
+            await server.wait_closed()
+        if self._local is not None:
+            self._local.close()
+            self._local = None
         self._dialers.raise_bug()
 
     def follow(self, node_ids: Iterable[int], is_removed: Callable[[int], bool]) -> None:
@@ -205,7 +227,7 @@ class PeerNetwork:
         )
         if self._stopping:
             return "this node is stopping"
-        if self._config.secret is None and not is_loopback(link.host):
+        if self._config.secret is None and not (link.handshake.is_local or is_loopback(link.host)):
             return (
                 "it is not on the loopback interface, and without a cluster secret no other peer "
                 "is accepted: give all nodes the same secret file"
@@ -284,7 +306,7 @@ class PeerNetwork:
         elif self._troubles.report(source, trouble) and refused is not None:
             self._handler.on_refused(handshake.peer.node_id, refused)
 
-    def _new_link(self, expected_id: int) -> Link:
+    def _new_link(self, expected_id: int, is_local: bool = False) -> Link:
         handshake = Handshake(
             Role.DIALER if expected_id else Role.ACCEPTOR,
             self._identity(),
@@ -293,6 +315,7 @@ class PeerNetwork:
             verify=partial(self._verify, expected_id),
             certificate=self._certificate,
             rejections=self._rejections[expected_id],
+            is_local=is_local,
         )
         return Link(
             handshake, self, self._handler.on_messages, self._limits, expected_id=expected_id
@@ -324,11 +347,16 @@ class PeerNetwork:
             return None
         address = addresses[self._failed_dials[node_id] % len(addresses)]
         self._failed_dials[node_id] += 1
-        link = self._new_link(node_id)
+        local = None if self._local is None else self._local.connect(node_id)
+        link = self._new_link(node_id, local is not None)
         connected = False
         try:
             async with asyncio.timeout(self._config.connect_timeout_s):
-                await create_connection(lambda: link, address.host, address.port)
+                if local is None:
+                    await create_connection(lambda: link, address.host, address.port)
+                else:
+                    loop = asyncio.get_running_loop()
+                    await loop.create_unix_connection(lambda: link, sock=local)
             connected = True
         except (OSError, UnicodeError) as error:
             trouble = str(error) or "no answer"

@@ -7,6 +7,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster.config.machine import member_directories
+from cluster.control.directory_files import is_founded
 from cluster.control.founding import FoundingParameters
 from cluster.control.placement import PlacementError, effective_replication
 from cluster.primitives.kv import keyspace
@@ -186,7 +188,9 @@ class _Backup:
 class _Nodes:
     def __init__(self, request: Request, stack: ExitStack, warn: Callable[[str], None]) -> None:
         self._warn, self._partitions = warn, request.partitions
-        paths = list({each.resolve(): each for each in request.sources}.values())
+        members = [each for path in request.sources for each in member_directories(path).values()]
+        given = [*request.sources, *filter(is_founded, members)]
+        paths = list({each.resolve(): each for each in given}.values())
         self._copies = NodeCopies(
             paths,
             stack,

@@ -95,6 +95,8 @@ class RepairAdvice:
         """Without these options, a node that has founded the cluster alone would found another
         one, and one that has joined would get a new id."""
         config, command = self._config, self._command
+        if config.member:
+            return command  # It joins through member 0, and its address tells its id.
         words = [each.partition("=")[0] for each in shlex.split(command)]
         if not config.join and len(config.members) == 1:
             command += f" --join {shlex.quote(','.join(others.addresses[:_JOIN_MAX]))}"

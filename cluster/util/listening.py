@@ -26,14 +26,19 @@ async def listen(
     new_protocol: Callable[[], asyncio.BaseProtocol],
     host: str,
     port: int,
+    *,
+    is_shared: bool = False,
 ) -> asyncio.Server:
-    """Starts to listen. `::` serves IPv4 as well, where nobody else has its port. Raises
+    """Starts to listen. `::` serves IPv4 as well, where nobody else has its port. The kernel
+    spreads the connections of a shared port over the processes that listen there. Raises
     OSError."""
-    both = _both_families(port) if ":" in host and is_every_interface(host) else None
+    both = _both_families(port, is_shared) if ":" in host and is_every_interface(host) else None
     if both is not None:
         server = await loop.create_server(new_protocol, sock=both, backlog=_BACKLOG)
     else:
-        server = await loop.create_server(new_protocol, host, port, backlog=_BACKLOG)
+        server = await loop.create_server(
+            new_protocol, host, port, backlog=_BACKLOG, reuse_port=is_shared
+        )
     for descriptor in _descriptors(server):
         keep_from_children(descriptor)
     return server
@@ -81,7 +86,7 @@ def _descriptors(server: asyncio.Server) -> list[int]:
     return [each.fileno() for each in cast(Any, server).sockets or ()]
 
 
-def _both_families(port: int) -> socket.socket | None:
+def _both_families(port: int, is_shared: bool) -> socket.socket | None:
     """A socket for IPv6 and IPv4; None if there is none, or only IPv6 is free.
 
     Event loops restrict the ones that they make to IPv6.
@@ -90,7 +95,11 @@ def _both_families(port: int) -> socket.socket | None:
         return None
     try:
         return socket.create_server(
-            ("::", port), family=socket.AF_INET6, backlog=_BACKLOG, dualstack_ipv6=True
+            ("::", port),
+            family=socket.AF_INET6,
+            backlog=_BACKLOG,
+            reuse_port=is_shared,
+            dualstack_ipv6=True,
         )
     except OSError as error:
         if error.errno != errno.EADDRINUSE:

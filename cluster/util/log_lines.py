@@ -28,11 +28,16 @@ class _Lines(logging.StreamHandler):  # type: ignore[type-arg]  # the class take
 class _JsonLines(logging.Formatter):
     """One object on each line, also for a message or a traceback of several."""
 
+    def __init__(self, member: int | None = None) -> None:
+        super().__init__()
+        self._constant = {} if member is None else {"member": member}
+
     def format(self, record: logging.LogRecord) -> str:
         line: dict[str, object] = {
             "time": f"{self.formatTime(record, _TIME)}.{int(record.msecs):03d}Z",
             "level": record.levelname.lower(),
             "logger": record.name,
+            **self._constant,
             "message": record.getMessage(),
             **getattr(record, "fields", {}),
         }
@@ -46,22 +51,24 @@ def is_json() -> bool:
     return any(isinstance(each.formatter, _JsonLines) for each in logging.getLogger().handlers)
 
 
-def log_to_stderr(*, as_json: bool = False) -> None:
-    """Sets up logging, unless this process has done so itself."""
+def log_to_stderr(*, as_json: bool = False, member: int | None = None) -> None:
+    """Sets up logging, unless this process has done so itself. The members of a machine share
+    stderr, so each line names its `member`."""
     root = logging.getLogger()
     if root.handlers:
         return
+    name = "" if member is None else f"member {member}: "
     formatter: logging.Formatter = EscapingFormatter(
-        "%(asctime)s.%(msecs)03dZ %(levelname)s %(message)s", _TIME
+        f"%(asctime)s.%(msecs)03dZ %(levelname)s {name}%(message)s", _TIME
     )
     if as_json:
-        formatter = _JsonLines()
+        formatter = _JsonLines(member)
         logging.captureWarnings(True)
     formatter.converter = time.gmtime
     handler = _Lines(sys.stderr)
     handler.setFormatter(formatter)
     root.addHandler(handler)
-    for name, level in _LEVELS.items():
-        logging.getLogger(name).setLevel(level)
+    for logger, level in _LEVELS.items():
+        logging.getLogger(logger).setLevel(level)
     # The node's own client, which serves HTTP, would tell of connections that are none.
     logging.getLogger("flo").addFilter(lambda record: not hasattr(record, "flo_event"))

@@ -1,19 +1,18 @@
 """`flo node`: one node in the foreground."""
 
 import logging
-import os
 import shlex
-import signal
 import sys
 import threading
-import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar, cast
 
 import click
 
 from flo._util.shutdown import StopSignals
+from flo._util.system import die_with_parent
+from flo.cli.common.node_process import EXIT_WITH_PARENT, stop_at_end_of_input
 from flo.cli.common.output import EXIT_FAILED, need_server
 from flo.cli.common.settings import Settings, check_host, config_option, identity_of, option_of
 from flo.cli.common.terminal import echo, echo_unescaped
@@ -29,9 +28,7 @@ if TYPE_CHECKING:
     from cluster.config.access import TlsConfig
     from cluster.config.node import ConfigError, NodeConfig
 
-STOP_TIMEOUT_S = 10.0
 NODE_TABLES = ("node", "tls", "limits", "wal", "redis", "http")
-_STDIN = 0
 
 _C = TypeVar("_C", bound=Callable[..., object])
 
@@ -52,7 +49,8 @@ def _node_options(command: _C) -> _C:
     help="Has no effect: a node with an empty directory gets new copies by itself.",
 )
 @click.option("--print-config", is_flag=True, help="Print the settings as TOML and exit.")
-@click.option("--exit-with-parent", is_flag=True, hidden=True)
+@click.option(EXIT_WITH_PARENT, is_flag=True, hidden=True)
+@click.option("--member", type=(int, int), hidden=True)
 @click.pass_context
 def node_command(
     ctx: click.Context,
@@ -61,6 +59,7 @@ def node_command(
     repair: bool,
     print_config: bool,
     exit_with_parent: bool,
+    member: tuple[int, int] | None,
     **options: str | None,
 ) -> None:
     """Run one node in the foreground until SIGTERM or Ctrl-C.
@@ -88,22 +87,63 @@ def node_command(
         # The secret is not read; access = "required" only asks that there is one.
         secret = None if chosen["node.secret_file"].value is None else b"-" * 32
         config = build_config(chosen, secret=secret)
+        if (processes := _processes(chosen)) > 1:
+            _check_machine(config, range(processes), chosen)
         echo_unescaped(to_toml(chosen, _effective(chosen, config)), nl=False)
         return
     chosen = load(NODE_TABLES, given)
     from cluster.util.log_lines import log_to_stderr
 
     as_json = chosen["node.log_format"].value == "json"
-    log_to_stderr(as_json=as_json)
-    _warn(warnings, as_json=as_json)
+    log_to_stderr(as_json=as_json, member=None if member is None else member[0])
+    if member is None:
+        _warn(warnings, as_json=as_json)
     secret = _secret(chosen, "node.secret_file", "cluster secret")
     key = _secret(chosen, "node.encryption_key_file", "encryption key")
     config = build_config(chosen, secret=secret, encryption_key=key, repair=repair)
+    if exit_with_parent:
+        threading.Thread(target=stop_at_end_of_input, daemon=True).start()
+    raise SystemExit(_run(config, chosen, member, signals))
+
+
+def _run(
+    config: "NodeConfig",
+    chosen: Configuration,
+    member: tuple[int, int] | None,
+    signals: StopSignals,
+) -> int:
+    """Runs the node, the supervisor of its members, or the `member` with this number and count."""
+    from cluster.assembly.machine import roster_of
+    from cluster.config.machine import member_config
     from cluster.process import run
 
-    if exit_with_parent:
-        threading.Thread(target=_stop_at_end_of_input, daemon=True).start()
-    raise SystemExit(run(config, _typed(sys.argv[1:]), signals, ServiceManager().notify))
+    arguments, notify = sys.argv[1:], ServiceManager().notify
+    if member is not None:
+        die_with_parent()
+        _check_machine(config, [member[0]], chosen)
+        arguments = arguments[: -len(("--member", *member))]
+        return run(member_config(config, *member), _typed(arguments), signals, notify)
+    roster = roster_of(config.data_dir, _processes(chosen))
+    if roster.is_single:
+        return run(config, _typed(arguments), signals, notify)
+    from flo.cli.machine import supervise
+
+    _check_machine(config, roster.numbers, chosen)
+    return supervise(config, roster, arguments, signals, notify)
+
+
+def _processes(chosen: Configuration) -> int:
+    return cast("int", chosen["node.processes"].value)
+
+
+def _check_machine(config: "NodeConfig", numbers: Sequence[int], chosen: Configuration) -> None:
+    from cluster.config.machine import check_machine
+    from cluster.config.node import ConfigError
+
+    try:
+        check_machine(config, numbers)
+    except ConfigError as error:
+        raise ConfigurationError(_with_sources(error, chosen)) from error
 
 
 def _warn(warnings: list[str], *, as_json: bool = False) -> None:
@@ -116,7 +156,7 @@ def _warn(warnings: list[str], *, as_json: bool = False) -> None:
 
 def _typed(arguments: list[str]) -> str:
     """The command line that started this process, for the operator to repeat."""
-    return shlex.join(["flo", *(each for each in arguments if each != "--exit-with-parent")])
+    return shlex.join(["flo", *(each for each in arguments if each != EXIT_WITH_PARENT)])
 
 
 def build_config(
@@ -161,10 +201,11 @@ def _tls(chosen: Configuration) -> "TlsConfig | None":
 
 def _parameters(chosen: Configuration, table: str) -> dict[str, Value]:
     values = {row.field: chosen[row.place].value for row in settings_of([table])}
-    # The node gets the secret itself, not the file, and the log is the process' matter.
+    # The node gets the secret itself, not the file, and log and processes are the command's matter.
     values.pop("secret_file", None)
     values.pop("encryption_key_file", None)
     values.pop("log_format", None)
+    values.pop("processes", None)
     if table == "node" and chosen["node.partitions"].source == DEFAULT:
         del values["partition_count"]  # The data directory may have another.
     return {name: value for name, value in values.items() if value is not None}
@@ -222,13 +263,3 @@ def _secret(chosen: Configuration, place: str, what: str) -> bytes | None:
     except SecretError as error:
         echo(f"flo: {error} [{place}: {source}]", err=True)
         raise SystemExit(EXIT_FAILED) from error
-
-
-def _stop_at_end_of_input() -> None:
-    """Stops this process when the process that started it has ended, which closes the pipe."""
-    # Not sys.stdin: this thread would hold its lock forever, and the interpreter could not exit.
-    while os.read(_STDIN, 4096):
-        continue
-    os.kill(os.getpid(), signal.SIGTERM)
-    time.sleep(STOP_TIMEOUT_S)
-    os.kill(os.getpid(), signal.SIGKILL)

@@ -167,6 +167,7 @@ class App:
         request = Request()
         request.site, request.headers, request.body = self._site, headers, b""
         request.is_head = scope["method"] == "HEAD"
+        request.port = (scope.get("server") or ("", 0))[1] or 0
         request.visitor = visitor
         checker = None if route.needs == NO_KEY else visitor
         if checker is not None and (denial := checker.refuse_key(headers.get(b"authorization"))):

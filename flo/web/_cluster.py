@@ -76,7 +76,7 @@ async def get_cluster(request: Request) -> Document:
 )
 async def hand_over(request: Request) -> Document:
     request.audit("cluster.hand_over")
-    return {"still_led": await request.site.host().hand_over()}
+    return {"still_led": await (request.machine() or request.site.host()).hand_over()}
 
 
 @routes.add(
@@ -156,7 +156,10 @@ async def get_health(_: Request) -> Document:
 )
 async def get_ready(request: Request) -> Document | Answer:
     site = request.site
-    issues = await _issues_of_cluster(site) if site.node is None else site.node.issues()
+    if (machine := request.machine()) is not None:
+        issues = await machine.issues()
+    else:
+        issues = await _issues_of_cluster(site) if site.node is None else site.node.issues()
     if not issues:
         return {"status": "ready", "issues": []}
     body = encoded({"status": "not_ready", "issues": issues})
@@ -185,7 +188,9 @@ async def _issues_of_cluster(site: Site) -> list[str]:
 )
 async def get_metrics(request: Request) -> Answer:
     accept = request.headers.get(b"accept", b"").decode("latin-1")
-    body, kind = await request.site.host().metrics(accept, request.readable())
+    body, kind = await (request.machine() or request.site.host()).metrics(
+        accept, request.readable()
+    )
     return Answer(200, [(b"content-type", kind.encode()), NO_STORE], body)
 
 

@@ -59,7 +59,21 @@ class Visitor(Protocol):
         ...
 
 
+class HostMachine(Protocol):
+    """The methods of `HostNode` for all members of a `flo node --processes`."""
+
+    async def issues(self) -> list[str]: ...
+
+    async def metrics(self, accept: str, only: frozenset[bytes] | None) -> tuple[bytes, str]: ...
+
+    async def hand_over(self) -> list[int]: ...
+
+
 class HostNode(Protocol):
+    def machine_at(self, port: int) -> HostMachine | None:
+        """The node's machine, if its members share this port."""
+        ...
+
     def issues(self) -> list[str]:
         """Why the node is not ready, a sentence each."""
         ...

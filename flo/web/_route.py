@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, TypeAlias, TypedDict, Unpack
 from flo.client import FloClient
 from flo.web._answers import BYTES, JSON, Answer, Document, Events
 from flo.web._inputs import REQUIRED, Cursor, Field, Flag, Integer, Name, Record, Schema, Span, Yes
-from flo.web._node import Visitor
+from flo.web._node import HostMachine, Visitor
 from flo.web._site import Site
 from flo.wire.limits import LEASE_MS_MAX, NAMESPACE_BYTES_MAX, WAIT_MS_MAX
 from flo.wire.messages.access import ADMIN, READ, WRITE
@@ -32,7 +32,7 @@ class Request:
     """`names` has the parameters of the path in their order; `args` those of the query, and the
     fields of a JSON body. All are checked. `client` has the request's namespace."""
 
-    __slots__ = ("args", "body", "client", "headers", "is_head", "names", "site", "visitor")
+    __slots__ = ("args", "body", "client", "headers", "is_head", "names", "port", "site", "visitor")
 
     site: Site
     client: FloClient
@@ -41,6 +41,8 @@ class Request:
     headers: dict[bytes, bytes]
     body: bytes
     is_head: bool
+    port: int
+    """The one that the client has connected to; 0 if it is unknown."""
     visitor: Visitor | None
     """None outside a node, where the client's key decides."""
 
@@ -50,6 +52,10 @@ class Request:
             return None
         _, everywhere, rights = self.visitor.rights()
         return None if everywhere >= READ else frozenset(rights)
+
+    def machine(self) -> HostMachine | None:
+        """The node's machine, if the request has come to a port that its members share."""
+        return None if self.site.node is None else self.site.node.machine_at(self.port)
 
     def audit(self, action: str, name: str = "") -> None:
         if self.visitor is not None:

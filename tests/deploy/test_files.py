@@ -7,7 +7,10 @@ import json
 import tomllib
 
 import pytest
+import yaml
 
+from cluster.config.machine import check_machine, member_config
+from cluster.config.node import NodeConfig
 from cluster.process import EXIT_REMOVED
 from tests.access.certificates import Authority
 from tests.deploy.kit import DEPLOY, ROOT, compose, image, manifests, output_of, unit
@@ -49,6 +52,28 @@ def test_compose_builds_one_image_once_and_runs_one_command():
         assert not {"command", "entrypoint", "FLO_NODE_ID"} & {*each, *each["environment"]}
         port = each["environment"]["FLO_ADVERTISE"].removeprefix("localhost:")
         assert f"127.0.0.1:{port}:9000" in each["ports"]
+
+
+def test_compose_publishes_the_ports_that_members_advertise():
+    loader = type("Loader", (yaml.SafeLoader,), {})
+    loader.add_constructor("!override", loader.construct_sequence)
+    services = yaml.load((DEPLOY / "compose.processes.yaml").read_text(), loader)["services"]
+    assert services.keys() == {"node1", "node2", "node3"}
+    for name, service in services.items():
+        variables = compose()["services"][name]["environment"] | service["environment"]
+        config = NodeConfig(
+            "data",
+            node_id=int(name[-1]),
+            members=variables["FLO_CLUSTER"],
+            listen=image()["ENV"]["FLO_LISTEN"],
+            advertise=variables["FLO_ADVERTISE"],
+            secret="s" * 32,
+        )
+        count = int(variables["FLO_PROCESSES"])
+        check_machine(config, range(count))
+        last = member_config(config, count - 1, count)
+        outer = f"{config.advertise.port}-{last.told_address.port}"
+        assert f"127.0.0.1:{outer}:{config.listen.port}-{last.listen.port}" in service["ports"]
 
 
 def test_secrets_of_compose_get_into_no_commit_and_no_build():
@@ -121,6 +146,7 @@ def test_kubernetes_accepts_the_manifests_as_restricted_pods(tmp_path):
         restricted = "pod-security.kubernetes.io/warn=restricted"
         machine.until(*kubectl, "label", "namespace", "default", restricted)
         # The second one shows that TLS can be turned on later.
-        for variant, outcome in (("base", "created"), ("tls", "configured")):
+        for variant in ("base", "tls", "processes"):
+            outcome = "created" if variant == "base" else "configured"
             apply = ("apply", "--validate=strict", "-k", DEPLOY / "kubernetes" / variant)
             assert f"statefulset.apps/flo {outcome}" in machine.run(*kubectl, *apply)

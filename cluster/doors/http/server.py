@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from cluster.doors.http.reader import Request
     from flo.web._app import App
     from flo.web._guard import Guard
-    from flo.web._node import Connected, Sample
+    from flo.web._node import Connected, HostMachine, Sample
     from flo.wire.status import Refusal
 
 FIRST_BYTES = b"CDGHOPT"
@@ -50,10 +50,16 @@ class HttpServer:
     """Implements `Successor` and `Site`. The application is loaded with the first request, so nodes
     without HTTP clients start sooner."""
 
-    def __init__(self, config: "NodeConfig", gateway: "Gateway", monitor: Monitor) -> None:
+    def __init__(
+        self,
+        config: "NodeConfig",
+        gateway: "Gateway",
+        monitor: Monitor,
+        machine: "HostMachine | None" = None,
+    ) -> None:
         self._config = config
         self._gateway = gateway
-        self._node = _ThisNode(gateway, monitor)
+        self._node = _ThisNode(gateway, monitor, machine, config.listen.port)
         self.app: App | None = None
         self._guard: Guard
         self._loading: asyncio.Task[App] | None = None
@@ -186,9 +192,16 @@ class HttpServer:
 class _ThisNode:
     """Implements `HostNode`."""
 
-    def __init__(self, gateway: "Gateway", monitor: Monitor) -> None:
+    def __init__(
+        self, gateway: "Gateway", monitor: Monitor, machine: "HostMachine | None", own_port: int
+    ) -> None:
         self._gateway = gateway
         self._monitor = monitor
+        self._machine = machine
+        self._own_port = own_port
+
+    def machine_at(self, port: int) -> "HostMachine | None":
+        return None if port == self._own_port else self._machine
 
     def issues(self) -> list[str]:
         return self._monitor.issues()

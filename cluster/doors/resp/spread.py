@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from cluster.doors.resp.client import Client, Space
     from cluster.doors.resp.steps import Serve, Steps
     from cluster.primitives.redis.command import Words
+    from cluster.routing.node_calls import Parts
 
 _LARGE_PAGES: Final[Words] = (b"COUNT", b"%d" % PAGE_ROWS_MAX)
 
@@ -93,7 +94,10 @@ def _scan(client: Client, words: Words) -> Steps[bytes]:
     count = ScanOptions(words[2:], has_type=True).count
     pages = _Pages(client.space, words[2:])
     if cursor:
-        pages.place = cursors.resolve(cursor, client.space.namespace)
+        answers: list[Parts] = []
+        if cursors.ask_keeper(cursor, answers, client.wake):
+            yield []
+        pages.place = cursors.resolve(cursor, client.space.namespace, answers[0] if answers else ())
     keys = yield from pages.read()
     while pages.place is not None and not pages.place.after and len(keys) < count:
         more = yield from pages.read()

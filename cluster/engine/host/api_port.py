@@ -20,9 +20,10 @@ logger = logging.getLogger("flo.node")
 
 
 class ApiPort:
-    """Port 0 is none."""
+    """Port 0 is none. The members of a machine share theirs."""
 
-    def __init__(self, address: Address, clock: "Clock") -> None:
+    def __init__(self, address: Address, clock: "Clock", *, is_shared: bool = False) -> None:
+        self._is_shared = is_shared
         self._address = address
         self._clock = clock
         self.listener: socket.socket | None = None
@@ -37,7 +38,7 @@ class ApiPort:
             return
         try:
             self._host = self._host or _resolved(self._address.host)
-            listener = _listener(self._host, self._address.port)
+            listener = _listener(self._host, self._address.port, self._is_shared)
         except OSError as error:
             if self._retry_at is None:
                 logger.warning(
@@ -80,11 +81,11 @@ def _resolved(host: str) -> str:
     return str(min([(each[0], each[4][0]) for each in socket.getaddrinfo(host, None)])[1])
 
 
-def _listener(host: str, port: int) -> socket.socket:
+def _listener(host: str, port: int, is_shared: bool) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     both = ":" in host and is_every_interface(host) and socket.has_dualstack_ipv6()
     listener = socket.create_server(
-        (host, port), family=family, backlog=_BACKLOG, dualstack_ipv6=both
+        (host, port), family=family, backlog=_BACKLOG, reuse_port=is_shared, dualstack_ipv6=both
     )
     listener.setblocking(False)
     # Connections inherit it. The head and the body of an answer are two writes.

@@ -196,6 +196,7 @@ def _command(site: "Site") -> list[str]:
         "folder": str(site.folder),
         "parent": os.getpid(),
         "as_json": is_json(),
+        "member": None if site.config.public_listen is None else site.config.member,
         "origins": site.config.http.origins,
         "hosts": site.config.host_names,
     }

@@ -12,6 +12,7 @@ CONFIG_FLAG, CONFIG_ENVIRONMENT = "--config", "FLO_CONFIG"
 KEY_ENVIRONMENT = "FLO_KEY"
 """Holds the API key, which is no setting: it must not be printed, nor stand in the file."""
 PARTITIONS_MAX = 1024
+PROCESSES_MAX = 32
 
 _NODE = (
     Setting(
@@ -107,6 +108,17 @@ _NODE = (
         unset="as cluster says",
         flag="--zone",
         metavar="NAME",
+    ),
+    Setting(
+        "node",
+        "processes",
+        Kind.WHOLE,
+        1,
+        "Members on this machine, each on a core of its own; half of the cores is enough. Each"
+        " takes the next port above that of listen, and above the peer port.",
+        flag="--processes",
+        metavar="N",
+        most=PROCESSES_MAX,
     ),
     Setting(
         "node",

@@ -7,6 +7,7 @@ import pytest
 
 from cluster.config import node as server
 from cluster.config.http import HttpConfig
+from cluster.config.membership import MEMBER_COUNT_MAX
 from cluster.config.node import Limits, NodeConfig
 from cluster.storage.wal_config import WalConfig
 from cluster.util.addresses import NODE_ID_MAX
@@ -40,10 +41,11 @@ def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     # `repair` has no effect, so it is no setting.
     for other in ("secret", "encryption_key", "repair", "tls", "limits", "wal", "http"):
         del parameters[other]
-    for given_by_the_supervisor in ("machine", "member", "member_count"):
+    for given_by_the_supervisor in ("machine", "member", "member_count", "public_listen"):
         del parameters[given_by_the_supervisor]
     settings = {setting.field: setting for setting in rows("node") + rows("redis")}
     del settings["secret_file"], settings["encryption_key_file"], settings["log_format"]
+    assert settings.pop("processes").most == MEMBER_COUNT_MAX
     assert set(settings) == set(parameters)
     for name, setting in settings.items():
         default = parameters[name].default

@@ -4,6 +4,7 @@ import asyncio
 import random as _random
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import TypedDict, Unpack
 
 from cluster.levels import FIRST
@@ -132,6 +133,7 @@ class Settings(TypedDict, total=False):
     connect_timeout_s: float
     await_dial_s: float
     unauthenticated_max: int
+    socket_folder: Path
 
 
 def network(

@@ -1,0 +1,84 @@
+"""What the supervisor of `flo node --processes` looks at before it starts members."""
+
+import logging
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from cluster.assembly.bootstrap import check_address_free
+from cluster.config.machine import (
+    MEMBERS_FOLDER,
+    member_config,
+    member_directories,
+    member_directory,
+)
+from cluster.config.node import NodeConfig
+from cluster.control.directory_files import create_directory, is_founded, is_removed
+from cluster.errors import StartError
+from cluster.storage.sealed_files import DataDirectoryError
+from flo._util.system import sync_file
+
+logger = logging.getLogger("flo.node")
+
+
+class Roster(NamedTuple):
+    """The numbers of the members to run."""
+
+    present: list[int]
+    """Member 0 and those with data, unless they were removed."""
+    new: list[int]
+
+    @property
+    def numbers(self) -> list[int]:
+        return sorted(self.present + self.new)
+
+    @property
+    def is_single(self) -> bool:
+        """Whether the node runs without a supervisor."""
+        return not any(self.numbers)
+
+
+def roster_of(data_dir: Path, processes: int) -> Roster:
+    """Members with data run whatever `processes` says: the cluster counts on their replicas."""
+    try:
+        others = [at for at, path in member_directories(data_dir).items() if is_founded(path)]
+    except OSError:
+        return Roster([0], list(range(1, processes)))  # Member 0 will say what is wrong.
+    if not others and processes == 1:
+        return Roster([0], [])
+    present: list[int] = []
+    for number in [0, *others]:
+        path = member_directory(data_dir, number)
+        if not is_removed(path):
+            present.append(number)
+        elif number:
+            logger.info("member %d was removed from the cluster: %s can be deleted", number, path)
+    surplus = [str(each) for each in present if each >= processes]
+    if surplus:
+        logger.warning(
+            "--processes is %d, but member %s still belongs to the cluster, and runs until `flo"
+            " cluster remove` has removed it",
+            *(processes, " and member ".join(surplus)),
+        )
+    # New members join through member 0.
+    new = [each for each in range(1, processes) if each not in others and 0 in present]
+    return Roster(present, new)
+
+
+async def check_free(config: NodeConfig, numbers: Sequence[int]) -> None:
+    """Raises StartError if a port is taken. Members would share the public one with any process of
+    this user that allows it."""
+    await check_address_free(config.listen, "--listen")
+    for number in numbers:
+        member = member_config(config, number, len(numbers))
+        for address, option in ((member.listen, "--listen"), (member.peer_listen, "--peer-listen")):
+            await check_address_free(address, f"{option}, from which member {number} has this port")
+
+
+def make_room(config: NodeConfig) -> None:
+    """Creates the folder of further members durably, before they could race for it. Raises
+    StartError."""
+    try:
+        create_directory(config.data_dir / MEMBERS_FOLDER, sync_file)
+    except DataDirectoryError as error:
+        raise StartError(str(error)) from error
