@@ -222,3 +222,18 @@ async def test_nodes_join_during_follow_and_one_restored_node_grows_again(tmp_pa
             async with cluster.client() as client:
                 found = await client.kv.mget(list(VALUES))
             assert [each.value for each in found] == list(VALUES.values())
+
+
+async def test_a_machine_of_two_members_is_backed_up_and_restored(tmp_path):
+    def prepare(cluster):
+        for member, each in enumerate(cluster.settings.values()):
+            each.update(machine="m", member=member, member_count=2)
+
+    async with cluster_of(tmp_path / "live", joining=1, prepare=prepare) as cluster:
+        await until(lambda: is_reached(cluster, 1))
+        await cluster.put(VALUES)
+        assert {cluster.leader(number) for number in range(2)} == {1, 2}
+        await cluster.create(tmp_path / "backups")
+    for at, sources in enumerate([[tmp_path / "backups"], sorted(tmp_path.glob("live/node-?"))]):
+        async with restored(sources, tmp_path / f"restored-{at}") as nodes:
+            await check_restored(nodes)

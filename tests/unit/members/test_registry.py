@@ -65,3 +65,9 @@ def test_what_moves_nothing_keeps_the_way_back_open(tried, edit):
     before, after = tried(edit, lacking="node 3 is old")
     assert after != before
     assert after.level == 0
+
+
+def test_a_machine_needs_its_own_level(tried):
+    name = partial(changes.set_machine, node_id=1, machine="m")
+    assert tried(name).after.level == 18
+    assert tried(name, lacking="node 3 is old").message == "node 3 is old"

@@ -18,11 +18,11 @@ class Written:
 
     segment_bytes = MIB
 
-    def __init__(self, *, free: int | None = 1 << 40, in_use: int = 0) -> None:
+    def __init__(self, *, free: int | None = 1 << 40, in_use: int = 0, members: int = 1) -> None:
         self.bytes_in_use = in_use
         self._written = 0.0
         self._clock = ManualClock()
-        self._bound = LogBound(self, self._clock, LEAST, lambda: free)
+        self._bound = LogBound(self, self._clock, LEAST, lambda: free, members)
 
     def last_sequence_before(self, *, keep_bytes: int) -> int:
         return int(self._written - keep_bytes) // MIB
@@ -62,6 +62,10 @@ def test_long_log_needs_free_space() -> None:
     assert Written(free=(ROOM_SHARES - 1) * GIB, in_use=GIB).bound_after(30, 100) == GIB
     assert Written(free=GIB).bound_after(30, 100) == GIB // 2
     assert Written(free=None).bound_after(30, 100) == GIB // 2
+
+
+def test_members_of_a_machine_share_the_free_space() -> None:
+    assert Written(free=2 * ROOM_SHARES * GIB, members=2).bound_after(30, 100) == GIB
 
 
 def test_start_allows_the_long_log_that_it_finds() -> None:
