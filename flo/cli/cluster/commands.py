@@ -1,6 +1,6 @@
 """`flo cluster`: the state of the nodes and partitions."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 import click
 
@@ -37,7 +37,7 @@ _NODE_COLUMNS = (
     *("MACHINE", "NODE", "ZONE", "CLIENT", "PEER", "STATE"),
     *("LEADS", "REPLICAS", "LAG", "VERSION", "BUILD"),
 )
-_NODE_ALIGN = ("<", ">", "<", "<", "<", "<", ">", ">", ">", "<", "<")
+_NODE_ALIGN: tuple[Literal["<", ">"], ...] = ("<", ">", "<", "<", "<", "<", ">", ">", ">", "<", "<")
 
 
 @click.group("cluster", cls=Group)
