@@ -14,6 +14,7 @@ SECRET = b"0123456789abcdef" * 4 + b"\n"
 NAMESPACE = "shop"
 ZONE_LABEL = "metadata.labels['topology.kubernetes.io/zone']"
 READY = ("python", "/opt/flo/healthcheck.py", "/ready")
+VARIANTS = ("base", "tls", "processes")
 
 
 @pytest.fixture
@@ -76,7 +77,7 @@ def restart_under_load(net, machines, nodes, key, *arguments):
 
 @pytest.mark.parametrize(
     ("variant", "restarted"),
-    [("base", 1), *(pytest.param(each, 3, marks=pytest.mark.long) for each in ("base", "tls"))],
+    [("base", 1), *(pytest.param(each, 3, marks=pytest.mark.long) for each in VARIANTS)],
 )
 def test_the_pods_form_a_cluster_and_restart_unnoticed(net, tmp_path, variant, restarted):
     statefulset = manifests(variant)["StatefulSet", "flo"]
@@ -112,7 +113,8 @@ def test_the_pods_form_a_cluster_and_restart_unnoticed(net, tmp_path, variant, r
     expect("200", net.outside, url, *trust, "--oauth2-bearer", key)
 
     status = ("flo", "--host", f"{service}:9000", *tls, "--format", "json", "cluster")
-    told = [f'"client_address": "{each.name}.{domain}:9000"' for each in pods]
+    ports = range(9001, 9005) if variant == "processes" else [9000]
+    told = [f'"client_address": "{each.name}.{domain}:{port}"' for each in pods for port in ports]
     net.outside.until(*status, "status", FLO_KEY=key, printed=lambda t: all(a in t for a in told))
     restart_under_load(net, pods[:restarted], nodes[:restarted], key, f"{service}:9000", *trusted)
 

@@ -111,6 +111,12 @@ def test_compose_accepts_its_file():
         output_of(require_program("docker-compose"), *options, "config", "--format", "json")
     )
     assert sorted(read["services"]) == ["node1", "node2", "node3", "prometheus"]
+    options += ("--file", DEPLOY / "compose.processes.yaml")
+    read = json.loads(
+        output_of(require_program("docker-compose"), *options, "config", "--format", "json")
+    )
+    published = {each["published"] for each in read["services"]["node2"]["ports"]}
+    assert published == {"9011", "9012", "9013", "9125"}
 
 
 @pytest.mark.long

@@ -205,6 +205,8 @@ async def test_three_machines_grow_lose_one_and_shrink(tmp_path):
         await check_account(machines, traffic.account)
         async with FloClient(machines.endpoints, timeout_ms=60_000) as client:
             found = await seen(client, kept.told["namespaces"], [])
+        # Newest first: the changes of members come before what the release has recorded.
+        del found["control audit"][: -len(kept.seen["control audit"])]
         assert not lacking(lasting(kept.seen), lasting(found))
 
 

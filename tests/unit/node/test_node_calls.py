@@ -1,10 +1,12 @@
 """Calls to one other node, and what a machine's monitor makes of them."""
 
 import asyncio
+from random import Random
 from types import SimpleNamespace
 
 import pytest
 
+from cluster.control.devices import Devices
 from cluster.control.document import LEAVING, NodeRecord
 from cluster.levels import MACHINES
 from cluster.monitor.exposition import merged
@@ -12,14 +14,16 @@ from cluster.monitor.machine import MachineMonitor
 from cluster.monitor.monitor import Monitor
 from cluster.raft.messages import MalformedMessageError
 from cluster.routing.node_calls import ANSWER_BYTES_MAX, CALL, CURSOR, NodeCalls
+from tests.support.builds import interpreted_only
 
 
 class Side:
     def __init__(self, node, other):
         self.node, self.sent = node, []
-        self.calls = NodeCalls(SimpleNamespace(monotonic=lambda: 0.0))
+        clock = SimpleNamespace(monotonic=lambda: 0.0)
+        self.calls = NodeCalls(clock)
         network = SimpleNamespace(has_room=lambda _: True, send=self._send, flush=None)
-        self.calls.devices = SimpleNamespace(network=network, call_soon=lambda _: None)
+        self.calls.devices = Devices(clock, Random(0), network, None, None, id, id)
         self.calls.connected(other, MACHINES)
 
     def _send(self, _node, message):
@@ -105,6 +109,7 @@ def test_a_silent_member_is_not_ready_in_the_metrics():
     assert b'\nflo_ready{member_id="3"} 0.0\n' in merged({3: None}, as_openmetrics=False)
 
 
+@interpreted_only("it calls a method on a stand-in")
 @pytest.mark.parametrize(
     ("member", "voters", "counts"), [(1, (1, 2), False), (1, (4, 2), True), (0, (1, 2), True)]
 )
