@@ -1,32 +1,40 @@
-"""`flo node --processes N` itself: keeps the members of one machine running, and has no data."""
+"""`flo node --processes N` itself: keeps the members of one machine running, and has no data.
+
+It imports the server late, as the command line also runs on systems without one.
+"""
 
 import asyncio
 import logging
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
-from cluster.assembly.machine import Roster, check_free, make_room
-from cluster.config.node import NodeConfig
 from cluster.errors import StartError
-from cluster.process import EXIT_FAILED, EXIT_REMOVED, say_why_it_ends
 from flo._util.shutdown import StopSignals
 from flo._util.stdio import ignore_write_errors
 from flo.cli.common.node_process import EXIT_WITH_PARENT, READY_LINE, NodeProcess, flo_program
+from flo.cli.common.output import EXIT_FAILED
 from flo.cli.common.processes import Backoff, describe_exit
 from flo.cli.common.terminal import echo
+
+if TYPE_CHECKING:
+    from cluster.assembly.machine import Roster
+    from cluster.config.node import NodeConfig
 
 logger = logging.getLogger("flo.node")
 
 
 def supervise(
-    config: NodeConfig,
-    roster: Roster,
+    config: "NodeConfig",
+    roster: "Roster",
     arguments: Sequence[str],
     signals: StopSignals,
     notify: Callable[[str], None],
 ) -> int:
     """Like `cluster.process.run`. `arguments` are those of this process; members get them too."""
+    from cluster.process import say_why_it_ends
+
     ignore_write_errors(sys.stdout)
     ignore_write_errors(sys.stderr)
     try:
@@ -43,8 +51,8 @@ class Supervisor:
 
     def __init__(
         self,
-        config: NodeConfig,
-        roster: Roster,
+        config: "NodeConfig",
+        roster: "Roster",
         arguments: Sequence[str],
         notify: Callable[[str], None],
     ) -> None:
@@ -65,6 +73,8 @@ class Supervisor:
 
     async def run(self, signals: StopSignals) -> int:
         """Raises StartError."""
+        from cluster.assembly.machine import check_free
+
         loop = asyncio.get_running_loop()
 
         def stop_soon() -> None:
@@ -79,6 +89,8 @@ class Supervisor:
         return self._code
 
     async def _keep(self, number: int) -> None:
+        from cluster.process import EXIT_REMOVED
+
         member, backoff = self._members[number], Backoff()
         while not self._stopping.is_set():
             try:
@@ -87,7 +99,7 @@ class Supervisor:
             except (OSError, StartError) as error:
                 code, ending = EXIT_FAILED, f"cannot be started: {error}"
             if code == EXIT_REMOVED:
-                self._forget(number)
+                self._forget(number, code)
                 return
             if self._stopping.is_set() or not self._has_started:
                 if code:
@@ -102,6 +114,8 @@ class Supervisor:
                 await asyncio.wait_for(self._stopping.wait(), pause_s)
 
     async def _run_once(self, number: int, member: NodeProcess) -> None:
+        from cluster.assembly.machine import make_room
+
         if number:
             make_room(self._config)
         place = ("--member", str(number), str(len(self._members)))
@@ -130,13 +144,13 @@ class Supervisor:
         for new in self._roster.new:
             self._tasks.create_task(self._keep(new))
 
-    def _forget(self, number: int) -> None:
+    def _forget(self, number: int, code: int) -> None:
         del self._members[number]
         self._admitted.discard(number)
         if self._admitted:
             self._await_no_more(number)
         else:
-            self._stop(EXIT_REMOVED)
+            self._stop(code)
 
     def _stop(self, code: int) -> None:
         """All together, so that none gets the leaderships of another. As for a single node, the
