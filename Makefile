@@ -9,6 +9,14 @@ SITE   := $(VENV)/.site
 # Apart, as an environment that sees this checkout would run its sources.
 COMPILED := .apart/compiled
 WHEEL    := .apart/wheel
+# A build leaves a file whose name has the checksum of its sources. Their times would not show a deleted one.
+CHECKSUM := $(firstword $(shell PATH="$$PATH:/usr/bin:/bin"; find pyproject.toml setup.py cluster flo \
+	-type f ! -name '.*' ! -path '*/__pycache__/*' -exec cksum {} + | LC_ALL=C sort | cksum))
+BUILT    := $(COMPILED)/.built-$(CHECKSUM)-O
+CURRENT  := $(wildcard $(BUILT)$(or $(FLO_OPTIMIZE),*))
+WANTED   := $(BUILT)$(or $(FLO_OPTIMIZE),1)
+# FLO_OPTIMIZE=0 makes a build that is good only for tests.
+FAST     := $(filter-out $(BUILT)0,$(CURRENT))
 # This checkout with the compiled packages in place of its sources. The benches in the wheel may be older.
 CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
@@ -16,7 +24,7 @@ IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 DIFFERING = tests/resp tests/simulation tests/chaos/test_chaos.py tests/integration/cli/test_workflows.py \
 	$(addprefix tests/access/test_,$(addsuffix .py,every_route key_files keys peer_tls resp tls_port)) \
 	$(addprefix tests/unit/,client node peers raft state storage wire) \
-	$(addprefix tests/unit/test_,$(addsuffix .py,founding levels placement repair)) \
+	$(addprefix tests/unit/test_,$(addsuffix .py,compiled_modules founding levels placement repair)) \
 	$(addprefix tests/client_port/test_,$(addsuffix .py,http http_conformance reader websocket)) \
 	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export export_round_trip resp_connections stored_founding storing))
 # Half as many again as there are processors, since most tests wait for disks and elections. Idle workers go on with
@@ -61,20 +69,29 @@ $(SITE): pyproject.toml
 	$(call install,.[site])
 	@touch $@
 
-run: $(NODE) ## start a three-node cluster on this machine (ARGS="--base-port 9100")
+run: $(NODE) ## start a three-node cluster on this machine, compiled if that build is current (ARGS="--base-port 9100")
+ifeq ($(FAST),)
+	@echo "interpreted nodes$(if $(wildcard $(COMPILED)/.built-*), (the compiled build is $(if $(CURRENT),not optimized,out of date))):" \
+		"after 'make compile', which takes about 3 minutes, they serve about twice as much"
 	@$(BIN)/flo up $(ARGS)
+else
+	@$(COMPILED)/bin/flo up $(ARGS)
+endif
 
-$(COMPILED)/.installed: pyproject.toml setup.py $(shell command -p find cluster flo -name '*.py')
+# pip shows what setup.py says only among thousands of other lines.
+$(WANTED):
 	$(new_enough)
-	@echo "compiling into $(COMPILED), which takes some minutes ..."
-	@rm -rf $(WHEEL) && $(PYTHON) -m venv --clear $(COMPILED)
-	@FLO_COMPILE=1 $(COMPILED)/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(WHEEL) .
+	@echo "compiling into $(COMPILED), which takes about 3 minutes on two cores ..."
+	@rm -rf $(WHEEL) && mkdir -p $(WHEEL) && $(PYTHON) -m venv --clear $(COMPILED)
+	@FLO_COMPILE=1 $(COMPILED)/bin/pip wheel --verbose --disable-pip-version-check --no-deps --wheel-dir $(WHEEL) . 2>&1 \
+		| tee $(WHEEL)/log | grep --line-buffered '^ *flo: '; \
+		test -f $(WHEEL)/*.whl || { tail -n 40 $(WHEEL)/log; echo "compiling failed; all output is in $(WHEEL)/log"; exit 1; }
 	@$(COMPILED)/bin/pip install --quiet --disable-pip-version-check "$$(echo $(WHEEL)/*.whl)[cel]"
 	@touch $@
 
-compile: $(COMPILED)/.installed ## compile the server, for the targets below that need it
+compile: $(or $(FAST),$(WANTED)) ## compile the server, which then needs about half the CPU time
 
-run-compiled: $(COMPILED)/.installed ## the same with compiled nodes, which need less than half the CPU time
+run-compiled: compile ## compile if necessary, and start the cluster
 	@$(COMPILED)/bin/flo up $(ARGS)
 
 # mypy takes a minute on one core at first, so it runs beside the tests.
@@ -126,7 +143,7 @@ unit: $(STAMP) ## unit and property tests alone, with fewer examples: less than 
 docs: $(STAMP) ## run every example and command of the documentation
 	@$(BIN)/pytest tests/docs --long $(PARALLEL) $(ARGS)
 
-$(CHECKED)/.made: $(STAMP) $(COMPILED)/.installed $(shell git ls-files tests bench docs examples 2>/dev/null)
+$(CHECKED)/.made: $(STAMP) $(or $(CURRENT),$(WANTED)) $(shell git ls-files tests bench docs examples 2>/dev/null)
 	@rm -rf $(CHECKED) && mkdir $(CHECKED)
 	@$(BIN)/python -m zipfile -e $(WHEEL)/*.whl $(CHECKED)
 	@rm -rf $(CHECKED)/bench

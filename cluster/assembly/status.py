@@ -10,6 +10,7 @@ from cluster.findings.rows import Finding
 from cluster.findings.table import find
 from cluster.levels import NEWEST
 from cluster.primitives.runs.posts import read_count
+from cluster.state import machine
 from cluster.upkeep.reports import COLUMNS
 from flo.wire.messages.core import PartitionRow, PartitionTable
 from flo.wire.messages.node import NodeList, NodeRow
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 
 def build() -> str:
     """Whether this node runs compiled modules."""
-    return "interpreted" if __file__.endswith(".py") else "compiled"
+    return "interpreted" if machine.__file__.endswith(".py") else "compiled"
 
 
 class NodeDescription:
