@@ -62,7 +62,8 @@ class _Slot:
             # The partition is calling: an answer that cannot be encoded must not stop it.
             logger.exception("an answer cannot be encoded: %s", type(answer).__name__)
             frame = received.encode(ANSWER_UNUSABLE)
-        if not answers.has_room(len(frame)) and _may_be_refused(received, answer):
+        is_roomy = received.minds_room or answers.has_room(len(frame))
+        if not is_roomy and _may_be_refused(received, answer):
             frame = received.encode(UNREAD_FULL)
         self.frame = frame
         if self.call is not None:
@@ -73,7 +74,7 @@ class _Slot:
 
 def _may_be_refused(received: "Received", answer: "Answer") -> bool:
     """Whether the request changed nothing, so that a refusal may replace its answer."""
-    if received.minds_room or type(answer) is Refusal or type(answer) in _SMALL:
+    if type(answer) is Refusal or type(answer) in _SMALL:
         return False
     return OP_OF_REQUEST[type(received.body)].kind != "write"
 
@@ -176,7 +177,7 @@ class ClientAnswers:
         if refusal is not None:
             slot(refusal)
             return
-        if isinstance(body, CancelWait):
+        if type(body) is CancelWait:
             self.stop_blocking(body.request_id)
             slot(wire.Done())
             return
@@ -281,7 +282,8 @@ class ClientAnswers:
             self.count()
             if self._counted_bytes + nbytes > most:
                 return False
-        return self._unread.has(nbytes) or self._gateway.has_room(nbytes)
+        unread = self._unread
+        return unread.taken + nbytes <= unread.bytes_max or self._gateway.has_room(nbytes)
 
     def add(self, frame: bytes, *, in_order: bool) -> None:
         """Adds an answer; it is written at the end of the turn, or of the event loop's pass."""
@@ -293,7 +295,7 @@ class ClientAnswers:
         nbytes = len(frame)
         self._made_bytes += nbytes
         self._counted_bytes += nbytes
-        self._unread.take(nbytes)
+        self._unread.taken += nbytes
         if not self._flush_scheduled:
             self._flush_scheduled = True
             self._gateway.flush_later(self)
@@ -304,7 +306,8 @@ class ClientAnswers:
         transport = self._transport
         if transport is None or transport.is_closing():
             return
-        self._take_made()
+        if self._slots:
+            self._take_made()
         frames, self._ready = self._ready, []
         if frames:
             data = b"".join(frames)
@@ -322,8 +325,10 @@ class ClientAnswers:
 
     def count(self) -> bool:
         """Reports the number of unread bytes to the gateway; false if there are none."""
-        waits = self._made_bytes + self._unsent_bytes()
-        self._unread.take(waits - self._counted_bytes)
+        transport, waits = self._transport, self._made_bytes
+        if transport is not None:
+            waits += transport.get_write_buffer_size()
+        self._unread.taken += waits - self._counted_bytes
         self._counted_bytes = waits
         return waits > 0
 

@@ -5,7 +5,7 @@ import logging
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.client_answers import ClientAnswers
-from cluster.doors.client_requests import ClientRequests
+from cluster.doors.client_requests import SERIAL_BYTES, ClientRequests
 from cluster.doors.connection import Seen, address_of, enter, has_hung_up, has_send_queue, tune
 from cluster.doors.door import Received, Replied
 from cluster.doors.presence import SILENCE_MAX_S
@@ -37,6 +37,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_closing",
         "_gateway",
         "_has_sent",
+        "_intake",
         "_is_fixed",
         "_is_new",
         "_is_starved",
@@ -44,10 +45,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_lost",
         "_own",
         "_pusher",
+        "_read_buffer",
         "_read_paused",
         "_refusal",
         "_refused",
         "_requests",
+        "_requests_max",
         "_transport",
         "_waits",
     )
@@ -63,6 +66,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         """With `new_door` or `only` the protocol is settled, else the first byte selects it.
         `flo` replaces the gateway's door for Flo's protocol."""
         self._gateway, self._own = gateway, caller
+        self._intake, self._read_buffer = gateway.intake, gateway.read_buffer
+        self._requests_max: int = gateway.limits.connection_requests_max
         self._pusher = None if new_door is None else new_door(self)
         door = self._pusher or only or flo or gateway.new_door(gateway.limits)
         self._requests = ClientRequests(door)
@@ -134,12 +139,12 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def get_buffer(self, sizehint: int) -> memoryview:
         # All connections share one buffer, as received bytes are copied at once.
-        return self._gateway.read_buffer
+        return self._read_buffer
 
     def buffer_updated(self, nbytes: int) -> None:
         if not self._closing:
             self._answers.heard()
-            self.received(bytes(self._gateway.read_buffer[:nbytes]))
+            self.received(self._read_buffer[:nbytes].tobytes())
 
     def received(self, data: bytes) -> None:
         """Handles bytes from the client."""
@@ -158,11 +163,12 @@ class ClientConnection(asyncio.BufferedProtocol):
                 successor.take_over(self, self._transport, data)
                 return
             self.caller.speaks(self._requests.door.introduce().protocol)
-        serial = self._requests.serial
-        if serial is not None and not self._answers.unanswered and not self._requests.are_pending:
+        requests = self._requests
+        serial = requests.serial
+        if serial is not None and not self._answers.unanswered and not requests.are_pending:
             serial.begin_anew()
         self._has_sent = True
-        self._requests.add(data)
+        requests.add(data)
         self._go_on()
 
     def eof_received(self) -> bool:
@@ -187,12 +193,6 @@ class ClientConnection(asyncio.BufferedProtocol):
     # --- requests ---
 
     @property
-    def _may_run(self) -> bool:
-        """False while the client has too many unanswered requests, or does not read answers."""
-        most = self._gateway.limits.connection_requests_max
-        return not self._is_clogged and self._answers.unanswered < most and not self._lost
-
-    @property
     def _is_clogged(self) -> bool:
         """Whether the client must read first."""
         if not self._answers.is_paused:
@@ -200,14 +200,19 @@ class ClientConnection(asyncio.BufferedProtocol):
         spare = self._gateway.limits.connection_unsent_bytes_max // 2
         return self._requests.serial is None or not self._answers.has_room(spare)
 
-    def _can_run(self) -> bool:
-        return self._requests.are_pending and not self._requests.must_wait and self._may_run
+    def _room(self) -> int:
+        """How many requests may run now. It is not above 0 if none is ready, or while the client
+        has too many unanswered ones or does not read its answers."""
+        answers = self._answers
+        if not self._requests.are_ready or self._lost or (answers.is_paused and self._is_clogged):
+            return 0
+        return self._requests_max - answers.unanswered
 
     def run_more(self) -> bool:
         """Runs a portion of the requests when it is this connection's turn; true if there are
         more."""
-        self._run_portion()
-        self._waits = self._can_run()
+        room = self._room()
+        self._waits = room > 0 and self._run_portion(room) > 0
         self._settle()
         return self._waits
 
@@ -222,27 +227,28 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _go_on(self) -> None:
         """Runs received requests now, or queues for a turn."""
-        if not self._waits and self._can_run():
-            intake = self._gateway.intake
+        room = 0 if self._waits else self._room()
+        if room > 0:
+            intake = self._intake
             if intake.begin():
-                self._run_portion()
-                while self._can_run() and not intake.is_over():
-                    self._run_portion()
-            if self._can_run():
+                room = self._run_portion(room)
+                while room > 0 and not intake.is_over():
+                    room = self._run_portion(room)
+            if room > 0:
                 self._waits = True
                 intake.wait(self)
         self._settle()
 
-    def _run_portion(self) -> None:
-        if not self._may_run:
-            return
-        if self._requests.parse():
+    def _run_portion(self, room: int) -> int:
+        """Runs at most `room` requests, and returns the `_room` after that."""
+        requests, answers = self._requests, self._answers
+        held, serial = requests.parsed, requests.serial
+        if not held and requests.parse():
             self._is_starved = False  # Once forgotten, it would never be told to read on.
-            self._gateway.intake.forget(self)
-        held, serial, answers = self._requests.parsed, self._requests.serial, self._answers
+            if self._intake.held_bytes:
+                self._intake.forget(self)
         router = self._gateway.router if serial is None else serial.runner
         # No answer is written during this loop, so every request that it runs stays unanswered.
-        room = self._gateway.limits.connection_requests_max - answers.unanswered
         while held and room > 0:
             room -= 1
             item = held.popleft()
@@ -250,6 +256,7 @@ class ClientConnection(asyncio.BufferedProtocol):
                 answers.run(item, router)
             else:
                 self._reply(item)
+        return self._room()
 
     def _reply(self, item: Replied) -> None:
         self._answers.reply(item.answer)
@@ -265,7 +272,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._requests.drop()
         if self._pusher is not None:
             self._pusher.stop_pushing()
-        self._gateway.intake.forget(self)
+        self._intake.forget(self)
 
     def _settle(self) -> None:
         """Reports the size of pending requests, then stops or resumes reading, or closes."""
@@ -275,11 +282,15 @@ class ClientConnection(asyncio.BufferedProtocol):
             if not self._requests.are_pending and not self._answers.unanswered:
                 self._end()
             return
-        if not self._gateway.intake.hold(self, self._requests.nbytes):
+        requests = self._requests
+        waiting = requests.waiting_bytes
+        nbytes = waiting + requests.door.buffered_bytes
+        if (nbytes or self._intake.held_bytes) and not self._intake.hold(self, nbytes):
             self._is_starved = True
-        if self._requests.are_enough or self._is_clogged or self._is_starved:
+        are_enough = waiting > 0 and (requests.serial is None or waiting >= SERIAL_BYTES)
+        if are_enough or self._is_starved or (self._answers.is_paused and self._is_clogged):
             self._pause_reading()
-        else:
+        elif self._read_paused:
             self._resume_reading()
 
     def _pause_reading(self) -> None:

@@ -14,7 +14,7 @@ _PORTION_BYTES: Final = 4 << 10
 """Received bytes are parsed in portions, as requests take several times as much memory."""
 _REQUEST_BYTES: Final = 512
 """Estimated overhead of a parsed request."""
-_SERIAL_BYTES: Final = READ_BYTES
+SERIAL_BYTES: Final = READ_BYTES
 """The portion of a serial door, whose throughput is what it can put into one request."""
 
 
@@ -32,26 +32,23 @@ class ClientRequests:
 
     @property
     def are_pending(self) -> bool:
-        if len(self._unread) > 0 or len(self.parsed) > 0:
+        if self._unread or self.parsed:
             return True
         return self.serial is not None and self.serial.has_backlog
 
     @property
-    def must_wait(self) -> bool:
-        """Whether the next ones need the answer to an earlier one."""
-        return self.serial is not None and self.serial.awaited > 0 and len(self.parsed) == 0
+    def are_ready(self) -> bool:
+        """Whether some are pending, and the next ones need no answer to an earlier one."""
+        serial = self.serial
+        if self.parsed:
+            return True
+        if serial is None:
+            return len(self._unread) > 0
+        return not serial.awaited and (len(self._unread) > 0 or serial.has_backlog)
 
     @property
-    def are_enough(self) -> bool:
-        """Whether to read no more for now."""
-        return self._waiting_bytes >= (1 if self.serial is None else _SERIAL_BYTES)
-
-    @property
-    def nbytes(self) -> int:
-        return self._waiting_bytes + self.door.buffered_bytes
-
-    @property
-    def _waiting_bytes(self) -> int:
+    def waiting_bytes(self) -> int:
+        """Without those that the door holds."""
         return len(self._unread) - self._unread_at + _REQUEST_BYTES * len(self.parsed)
 
     def add(self, data: bytes) -> None:
@@ -59,14 +56,13 @@ class ClientRequests:
         self._unread_at = 0
 
     def parse(self) -> bool:
-        """Parses a portion, unless requests are left; true if that completed any."""
-        if len(self.parsed) > 0 or not self.are_pending or self.must_wait:
-            return False
+        """Parses a portion; true if that completed a request. Call it if they `are_ready`, and
+        none is parsed."""
         data, at, end = self._unread, self._unread_at, len(self._unread)
         if self.serial is not None:
-            end = at if self.serial.has_backlog else min(end, at + _SERIAL_BYTES)
-        elif not self.door.buffered_bytes:
-            end = min(end, at + _PORTION_BYTES)
+            end = at if self.serial.has_backlog else min(end, at + SERIAL_BYTES)
+        elif end > at + _PORTION_BYTES and not self.door.buffered_bytes:
+            end = at + _PORTION_BYTES
         if end == len(data):
             self._unread, self._unread_at = b"", 0
         else:

@@ -114,9 +114,9 @@ class FloDoor:
                     op = PLAIN_AWAIT
             encode = _Encoder(revision, request_id, op, extended, detailed)
             asker = self._v1 if revision == 1 else self._v2
-            items.append(
-                Received(body, context, asker, encode, in_order=not extended, request_id=request_id)
-            )
+            received = Received(body, context, asker, encode)  # Keywords would take a dictionary.
+            received.in_order, received.request_id = not extended, request_id
+            items.append(received)
         return items
 
     def refuse(self, refusal: Refusal) -> bytes:

@@ -75,7 +75,7 @@ class Intake:
             return False
         if not self._in_pass:
             self._begin_pass()
-        return not self.is_over()
+        return self._clock() < self._until
 
     def is_over(self) -> bool:
         """Whether this pass has used up its time."""

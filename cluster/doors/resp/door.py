@@ -21,6 +21,7 @@ from cluster.doors.resp.table import find, why_not
 from cluster.gate.counts import NOT_TIMED, RESP
 from cluster.gate.refusals import UNREAD_FULL, malformed
 from cluster.primitives.redis.replies import CommandError, error
+from cluster.primitives.redis.table import PUBLIC
 from cluster.state.packing import pack
 from flo.wire.messages.access import WRITE
 from flo.wire.messages.redis import SCRIPTED, RedisRead, RedisReplies, RedisTake, RedisWrite
@@ -53,6 +54,10 @@ _ERROR: Final = 45
 _WRONG: Final = malformed("the command is wrong, or does not fit its keys")
 _AT_NODE: Final = -1
 _IN_STEPS: Final[dict[str, Serve]] = {**PAGED, "watch": transactions.watch}
+_OF_PARTITIONS: Final = {
+    name: row for name, row in PUBLIC.items() if find((name,)) is row and row.name not in _IN_STEPS
+}
+"""The commands that a numbered database's partition runs as they are."""
 _new_tuple: Final = tuple.__new__
 
 
@@ -94,17 +99,17 @@ class RespDoor(SerialDoor):
 
     @property
     def has_backlog(self) -> bool:
-        if self._sleeps or len(self._asks) > 0:
+        if self._sleeps or self._asks:
             return True
         return not self._is_dropped and (len(self._queue) > 0 or self._client.is_leaving)
 
     def receive(self, data: bytes) -> list[Received | Replied]:
-        client = self._client
+        client, reader, queue = self._client, self._reader, self._queue
         if data:
             client.heard_at = client.server.clock.monotonic()
-            self._reader.feed(data)
-            last = self._queue[-1] if self._queue and not self._reader.buffered_bytes else ()
-            self._burst.add(len(data), () if type(last) is Fault else cast("Words", last))
+            reader.feed(data)
+            last = queue[-1] if queue and not reader.buffered_bytes else ()
+            self._burst.add(len(data), () if isinstance(last, Fault) else last)
         items: list[Received | Replied] = []
         replied = b""
         while not self.awaited and self.has_backlog and len(replied) < _REPLIED_BYTES_MAX:
@@ -116,8 +121,8 @@ class RespDoor(SerialDoor):
                 replied += self._take_next(items)
                 if client.subscribed_bytes and not client.is_leaving:
                     break  # The next command may cause messages, which must follow this reply.
-        is_keyless = not client.caller.has_rights and not self.has_backlog
-        if is_keyless and self._reader.buffered_bytes > KEYLESS_BYTES_MAX:
+        is_long = reader.buffered_bytes > KEYLESS_BYTES_MAX
+        if is_long and not client.caller.has_rights and not self.has_backlog:
             return [Replied(replied + error(NO_AUTH), close="")]
         if replied:
             items.insert(0, Replied(replied))
@@ -165,6 +170,20 @@ class RespDoor(SerialDoor):
         """Begins the next command; returns its reply if that is there at once."""
         client, item = self._client, self._queue.popleft()
         self._began = monotonic()
+        space = client.space
+        is_usual = space.is_tagged and client.transaction is None and not client.subscribed_bytes
+        if is_usual and client.caller.grant.is_unlimited and not isinstance(item, Fault):
+            # Of the checks below, only that of the words can fail.
+            row = _OF_PARTITIONS.get(item[0])
+            if row is not None and row.mistake_in(item, space.namespace, True) is None:
+                self._keyless = 0
+                if row.blocks is not None:
+                    return self._serve(row, item)
+                return self._send_batch(items, row, item, space.partition)
+        return self._check_and_take(items, item)
+
+    def _check_and_take(self, items: list[Received | Replied], item: Words | Fault) -> bytes:
+        client = self._client
         self._keyless = 0 if client.caller.has_rights else self._keyless + 1
         if self._keyless > KEYLESS_COMMANDS_MAX:
             client.is_leaving = True
@@ -274,7 +293,9 @@ class RespDoor(SerialDoor):
             body = _new_tuple(RedisWrite, (namespace, home, flags, packed, ()))
         else:
             body = _new_tuple(RedisRead, (namespace, home, flags, packed))
-        items.append(Received(body, None, ASKER, self._end_batch, minds_room=True))
+        received = Received(body, None, ASKER, self._end_batch)  # Keywords would take a dictionary.
+        received.minds_room = True
+        items.append(received)
         return b""
 
     def _extend_batch(self, home: int) -> None:
@@ -310,7 +331,7 @@ class RespDoor(SerialDoor):
             self._queue.extendleft(reversed(batch[len(replies) :]))
             # What a partition puts off has taken room in its log nevertheless.
             self._batch_max = max(1, len(replies))
-        else:
+        elif self._batch_max < BATCH_COMMANDS_MAX:
             self._batch_max = min(BATCH_COMMANDS_MAX, 2 * self._batch_max)
         if len(replies) == 1:
             return self._say(self._names[0], replies[0])

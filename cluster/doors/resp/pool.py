@@ -6,7 +6,7 @@ They share a call, a place in the node's session and a stored result, as those o
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from cluster.gate.ask import Ask
 from cluster.peers.packing import array_header
@@ -55,13 +55,15 @@ class Pool:
         return self._router.admission
 
     def run(self, ask: Ask, done: DoneCallback) -> Blocked | None:
-        body = cast("tuple[object, ...]", ask.body)
-        flags, packed = cast(int, body[2]), cast(bytes, body[3])
+        body: Any = ask.body  # A cast would be a call.
         writes = type(body) is RedisWrite
-        is_plain = (writes or type(body) is RedisRead) and ask.context is None
-        if not is_plain or flags & ATOMIC or packed[0] != _ONE or len(packed) > JOINED_BYTES_MAX:
+        if not (writes or type(body) is RedisRead) or ask.context is not None:
             return self._router.run(ask, done)
-        kind = (writes, cast(bytes, body[0]), cast(int, body[1]), flags)
+        flags: int = body[2]
+        packed: bytes = body[3]
+        if flags & ATOMIC or packed[0] != _ONE or len(packed) > JOINED_BYTES_MAX:
+            return self._router.run(ask, done)
+        kind: _Kind = (writes, body[0], body[1], flags)
         group = self._groups.get(kind)
         if group is None:
             if not self._groups:

@@ -167,6 +167,8 @@ def without_publications(reply: bytes, commands: list[Words]) -> bytes:
 
 def publish_from(client: Client, replies: tuple[bytes, ...]) -> tuple[bytes, ...]:
     """Sends what scripts have published, and returns their replies without it."""
+    if len(replies) == 1 and replies[0][0] != MARK:
+        return replies
     commands: list[Words] = []
     replies = tuple([without_publications(each, commands) for each in replies])
     if commands:

@@ -25,6 +25,10 @@ WORD_MEMORY: Final = 48
 
 _SHORT_BYTES: Final = 8192
 """A shorter word may be a key or a pattern, so the limit of values is left to the partition."""
+_LINES: Final = {b"*%d" % count: 1 + 2 * count for count in range(1, 256)}
+_LENGTHS: Final = {b"$%d" % length: length for length in range(2048)}
+"""What the lines of usual commands announce: the lines of the command, the bytes of a word. Such
+commands exceed no limit."""
 _LINE_BYTES_MAX: Final = 24
 _STAR: Final = 42
 _DOLLAR: Final = 36
@@ -57,6 +61,7 @@ class Reader:
         "_rest",
         "_value_bytes_max",
         "_words",
+        "buffered_bytes",
     )
 
     def __init__(self, found: deque[Words | Fault], value_bytes_max: int) -> None:
@@ -73,15 +78,38 @@ class Reader:
         self._number = 0
         self._is_refused = False
         self._is_over = False
-
-    @property
-    def buffered_bytes(self) -> int:
-        rest = 0 if self._rest is None else len(self._rest)
-        return rest + self._nbytes + WORD_MEMORY * len(self._words)
+        self.buffered_bytes = 0
 
     def feed(self, data: bytes) -> None:
         if self._is_over:
             return
+        if not self._left and self._rest is None:
+            data = self._split(data)
+            if not data:
+                return
+        self._feed(data)
+        rest = 0 if self._rest is None else len(self._rest)
+        self.buffered_bytes = rest + self._nbytes + WORD_MEMORY * len(self._words)
+
+    def _split(self, data: bytes) -> bytes:
+        """Takes the first commands as far as each of their words is a line, which needs no look at
+        single bytes. Returns the rest."""
+        lines = data.split(b"\r\n")
+        at, last = 0, len(lines) - 1
+        while at < last:
+            end = at + _LINES.get(lines[at], last + 1)
+            if end > last:
+                break
+            word = at + 2
+            while word < end and _LENGTHS.get(lines[word - 1]) == len(lines[word]):
+                word += 2
+            if word < end:
+                break
+            self._found.append(tuple(lines[at + 2 : end : 2]))
+            at = end
+        return lines[at] if at == last else b"\r\n".join(lines[at:])
+
+    def _feed(self, data: bytes) -> None:
         if self._rest is not None:
             self._rest.extend(data)
             if len(self._rest) < self._length + 2:
