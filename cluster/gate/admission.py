@@ -64,7 +64,8 @@ class Admission:
 
     def admit(self, write_bytes: int, *, blocks: bool) -> Refusal | None:
         """Counts one more call until `release`, or returns why it is refused."""
-        if not self.writes.has(write_bytes):
+        writes = self.writes
+        if writes.taken + write_bytes > writes.bytes_max:
             return refusals.WRITES_FULL
         if self.calls >= self._calls_max:
             return refusals.TOO_MANY_CALLS
@@ -73,7 +74,7 @@ class Admission:
                 return refusals.TOO_MANY_BLOCKED
             self.blocked += 1
         self.calls += 1
-        self.writes.taken += write_bytes
+        writes.taken += write_bytes
         return None
 
     def release(self, write_bytes: int, *, blocked: bool) -> None:

@@ -160,8 +160,9 @@ class Link(asyncio.Protocol):
     @property
     def unsent_bytes(self) -> int:
         """Bytes that are queued here or in the transport."""
-        queued = self._queued_bytes if self.queue else 0
-        return queued + self._transport.get_write_buffer_size()
+        if self.queue:  # The transport gets nothing but pings until the next flush.
+            return self._limits.unsent_bytes_max - self._room_bytes + self._queued_bytes
+        return self._transport.get_write_buffer_size()
 
     def flush(self) -> None:
         """Writes the queued messages as one frame, or as several if they exceed the frame limit."""

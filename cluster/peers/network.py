@@ -191,9 +191,7 @@ class PeerNetwork:
 
         True does not mean that the message will arrive. Raises MessageTooLargeError.
         """
-        if not self.connected(node_id):
-            return False
-        return self.send_packed(node_id, pack_message(message))
+        return node_id in self._links and self.send_packed(node_id, pack_message(message))
 
     def send_packed(self, node_id: int, packed: bytes) -> bool:
         """Like `send`, for a message from `pack_message`, which may go to several peers."""

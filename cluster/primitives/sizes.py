@@ -19,6 +19,8 @@ def bytes_of(args: Iterable[object]) -> int:
     for arg in tuple(args):
         if type(arg) is bytes:
             size += len(arg)
+        elif type(arg) is int or arg is None:
+            continue
         elif type(arg) is tuple or type(arg) is list:
             items: tuple[object, ...] = tuple(arg)
             if items and type(items[0]) is int and all(type(item) is int for item in items):

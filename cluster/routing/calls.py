@@ -165,7 +165,7 @@ class Call(WaitingWaiter):
     # --- Waiter ---
 
     def on_result(self, result: Result) -> None:
-        self._heard()
+        self.in_progress, self.waits_here = False, None  # As in `_heard`: one call less.
         if self.finished:
             return
         code = result[0]

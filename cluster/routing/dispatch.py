@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.gate import refusals
 from cluster.partition.transactions import TRANSACTION_CALLS, TXN_COMMIT_ASKED
@@ -16,7 +16,7 @@ from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
 from cluster.routing.node_sessions import NodeSession, WaitSessions
 from cluster.routing.parked import Parked
 from cluster.routing.reach import Reach
-from cluster.state.commands import OPEN_SESSION, Command
+from cluster.state.commands import OPEN_SESSION
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
@@ -268,9 +268,6 @@ class Dispatcher(CallOwner):
             call.waits_here = None
         elif call.in_progress and call.forwarded_to:
             self._forwarding.forget(call)
-        self._release_session(call)
-
-    def _release_session(self, call: Call) -> None:
         session, call.node_session = call.node_session, None
         if session is None:
             return
@@ -326,7 +323,7 @@ class Dispatcher(CallOwner):
         elif self._reach.needs_relay(partition):
             self._forward(call, self._reach.elsewhere(partition, self._hints[partition]))
         else:
-            self._forward(call, self.leader_of(partition))
+            self._forward(call, local.group.leader or self._hints[partition])
 
     def _forward(self, call: Call, leader: NodeId) -> None:
         peer = 0 if leader in (0, self._node_id) else self._reach.next_hop(leader)
@@ -355,8 +352,9 @@ class Dispatcher(CallOwner):
             self._wait(local, call)
         elif call.is_write:
             head: tuple[object, ...] = (call.code, call.session, call.sequence, call.floor)
+            command: Any = head + call.args  # A cast would be a call.
             call.in_progress = True
-            local.submit(cast(Command, head + call.args), call.size, call)
+            local.submit(command, call.size, call)
         else:
             local.read(call.code, call.args, call)
         self._request_turn(call.partition)

@@ -1,10 +1,9 @@
 """Forwards calls to the leader of their partition on another node, and returns the answers."""
 
-from collections import Counter
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias, cast
 
-from cluster.partition.transactions import is_transaction_call
+from cluster.partition.transactions import TRANSACTION_CALLS, is_transaction_call
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.table import is_command, is_read, topics_of
 from cluster.primitives.view import Result
@@ -94,8 +93,9 @@ class Forwarding:
         """Creates a blocking call for another node; set by the dispatcher."""
         self.node_calls: dict[int, _NodeCall] = {}
         """By code, what this node runs itself for another one; see `cluster.backup.node_calls`."""
-        self._losses: Counter[NodeId] = Counter()
-        """How often the link to each node was lost."""
+        self.losses: dict[NodeId, int] = {}
+        """How often the link to each node was lost. If it has changed since a request, the answer
+        must not be sent."""
         self.routes = Routes(token, self._send)
         self.transit = Transit(self.routes, self._send, self.has_room)
         self._arrivals = Arrivals(self._end_waits_of_other_links)
@@ -109,22 +109,25 @@ class Forwarding:
         limit, the link would be closed."""
         if not self._network.has_room(node):
             return False
-        self._next_id += 1
-        out, triple = self._out, (call.session, call.sequence, call.floor)
+        call_id = self._next_id = self._next_id + 1
+        out, floor = self._out, call.floor
         if call.wait_until:
             left_ms = 1000 * (call.wait_until - call.dispatcher.now())
-            out, triple = self._out_waits, (*triple[:2], max(0, round(left_ms)))
+            out, floor = self._out_waits, max(0, round(left_ms))
             mode = WAIT_AGAIN if call.ambiguous or call.renewed else WAIT
         else:
             mode = WRITE if call.is_write else STALE if call.stale else READ
+        triple = [call.session, call.sequence, floor]
         message: list[object] = [
-            *(FORWARD, call.partition, self._next_id, mode, call.code),
-            *(triple, call.args),
-        ]
+            FORWARD, call.partition, call_id, mode, call.code, triple, call.args
+        ]  # fmt: skip
         if not self._send(node, [RELAY, relayed_to, message] if relayed_to else message):
             return False
-        out.setdefault(node, {})[self._next_id] = call
-        call.forwarded_to, call.forwarded_as = node, self._next_id
+        calls = out.get(node)
+        if calls is None:
+            calls = out[node] = {}
+        calls[call_id] = call
+        call.forwarded_to, call.forwarded_as = node, call_id
         call.relayed_to = relayed_to
         return True
 
@@ -155,7 +158,7 @@ class Forwarding:
     def peer_lost(self, node: NodeId) -> None:
         """Ends all calls on a lost link. Those sent to `node` may or may not run; their senders
         learn the outcome by retrying with the same session and sequence number."""
-        self._losses[node] += 1
+        self.losses[node] = self.losses.get(node, 0) + 1
         self.routes.disconnected(node)
         self.transit.peer_lost(node)
         out = {**self._out.pop(node, {}), **self._out_waits.pop(node, {})}
@@ -166,13 +169,15 @@ class Forwarding:
 
     def receive(self, node: NodeId, message: list[object]) -> None:
         """Handles a message of one of FORWARD_KINDS. Raises MalformedMessageError."""
-        if message[0] == FORWARD:
+        fields: list[Any] = message  # A cast would be a call.
+        kind: int = fields[0]
+        if kind == FORWARD:
             if not _is_forward(message):
                 raise MalformedMessageError("a forwarded call of another shape")
-            self._on_forward(node, message, self.routes.tokens.get(node), cast(int, message[2]))
-        elif message[0] == FORWARD_REPLY:
+            self._on_forward(node, message, self.routes.tokens.get(node), fields[2])
+        elif kind == FORWARD_REPLY:
             self._on_reply(node, message)
-        elif message[0] in (RELAY, RELAYED):
+        elif kind in (RELAY, RELAYED):
             self._on_relay(node, message)
         else:
             self._on_end(node, message)
@@ -197,21 +202,22 @@ class Forwarding:
     def _on_forward(
         self, node: NodeId, message: list[object], origin: int | None, origin_id: int
     ) -> None:
-        partition_id, call_id, mode, code = cast(list[int], message[1:5])
-        triple, args = map(_as_tuple, cast(list[list[object]], message[5:]))
+        fields: list[Any] = message  # `_is_forward` has checked them.
+        partition_id: int = fields[1]
+        mode: int = fields[3]
+        code: int = fields[4]
+        triple, args = tuple(fields[5]), _as_tuple(fields[6])
         partition = self._partitions.get(partition_id)
-        waiter = _Forwarded(self, node, partition_id, call_id)
-        waiter.repeatable = mode in (READ, STALE)
-        is_ordered = (
-            waiter.repeatable or origin is None or (self._arrivals.admit(origin, origin_id, node))
-        )
+        waiter = _Forwarded(self, node, partition_id, fields[2])
+        waiter.repeatable = is_query = mode in (READ, STALE)
+        is_ordered = is_query or origin is None or self._arrivals.admit(origin, origin_id, node)
         if partition is None or not is_ordered:
             waiter.on_not_leader(0)
         elif mode in (WAIT, WAIT_AGAIN):
             self._wait(partition, waiter, _asked(code, triple, args, is_new=mode == WAIT), origin)
         elif mode == WRITE:
-            command = cast(Command, (code, *triple, *args))
-            numbers = _numbers(triple)
+            command: Any = (code, *triple, *args)
+            numbers = _numbers(triple) if code in TRANSACTION_CALLS else None
             if numbers is not None and is_transaction_call(code, args):
                 partition.transact(code, numbers, args, waiter)
                 self._request_turn(partition_id)
@@ -226,7 +232,7 @@ class Forwarding:
             self.node_calls[code](args, waiter.on_result)
         elif not is_read(code, args):
             waiter.on_result((Reason.UNKNOWN_OP,))
-        elif not self.has_room(node):
+        elif not self._network.has_room(node):
             waiter.on_unknown()  # Do not read what cannot be sent.
         elif mode == STALE:
             partition.read_stale(code, args, waiter)
@@ -293,21 +299,18 @@ class Forwarding:
         call = self._take(node, call_id)
         if call is None:
             return  # The call has timed out, or was sent over an older link.
-        if kind == RESULT and _is_result(content):
-            call.on_result(_as_tuple(cast(list[object], content)))
+        if kind == RESULT and type(content) is list and content and type(content[0]) is int:
+            call.on_result(_as_tuple(content))
         elif kind == NOT_LEADER and isinstance(content, int):
             call.on_not_leader(content)
         else:
             call.on_unknown()
 
     def _take(self, node: NodeId, call_id: int) -> "Call | None":
-        call = self._out.get(node, {}).pop(call_id, None)
-        return call or self._out_waits.get(node, {}).pop(call_id, None)
-
-    def losses(self, node: NodeId) -> int:
-        """Counts lost links to `node`. If it changed since a request, the answer must not be
-        sent."""
-        return self._losses[node]
+        calls = self._out.get(node)
+        if calls is None or call_id not in calls:
+            calls = self._out_waits.get(node)
+        return None if calls is None else calls.pop(call_id, None)
 
     def has_room(self, node: NodeId) -> bool:
         return self._network.has_room(node)
@@ -320,8 +323,11 @@ class Forwarding:
     def reply(
         self, node: NodeId, partition_id: int, call_id: int, kind: int, content: object
     ) -> None:
-        self._waiting.get(node, {}).pop(call_id, None)
-        self._send(node, [FORWARD_REPLY, partition_id, call_id, kind, content])
+        waiting = self._waiting.get(node)
+        if waiting:
+            waiting.pop(call_id, None)
+        if self._network.send(node, [FORWARD_REPLY, partition_id, call_id, kind, content]):
+            self._flush_soon()
 
 
 class _Forwarded:
@@ -340,7 +346,7 @@ class _Forwarded:
         self.node = node
         self.partition_id = partition_id
         self.call_id = call_id
-        self._losses = forwarding.losses(node)
+        self._losses = forwarding.losses.get(node, 0)
         self.repeatable = False
         """True for reads. Their answers may be dropped, as the other node then retries a little
         later."""
@@ -348,13 +354,14 @@ class _Forwarded:
     @property
     def finished(self) -> bool:
         """True if the link is lost, over which the call came; the other node then retries."""
-        return self._forwarding.losses(self.node) != self._losses
+        return self._forwarding.losses.get(self.node, 0) != self._losses
 
     def on_result(self, result: Result) -> None:
-        if self.repeatable and not self._forwarding.has_room(self.node):
+        forwarding, node = self._forwarding, self.node
+        if self.repeatable and not forwarding.has_room(node):
             self._reply(UNKNOWN, 0)
-        else:
-            self._reply(RESULT, result)
+        elif forwarding.losses.get(node, 0) == self._losses:
+            forwarding.reply(node, self.partition_id, self.call_id, RESULT, result)
 
     def on_arguments(self, args: tuple[object, ...]) -> None:
         """Tells the other node the resolved arguments, for retries at any leader."""
@@ -374,11 +381,10 @@ class _Forwarded:
 
 def _as_tuple(items: list[object]) -> tuple[object, ...]:
     """Arguments and results are tuples, at any depth; between nodes they are lists."""
-    if list not in map(type, items):
-        return tuple(items)
-    return tuple(
-        [_as_tuple(cast(list[object], each)) if type(each) is list else each for each in items]
-    )
+    for item in items:
+        if type(item) is list:
+            return tuple([_as_tuple(each) if type(each) is list else each for each in items])
+    return tuple(items)
 
 
 def _numbers(triple: tuple[object, ...]) -> tuple[int, int, int] | None:
@@ -422,16 +428,10 @@ def _is_forward(message: list[object]) -> bool:
     return (
         type(partition_id) is int
         and type(call_id) is int
+        and type(mode) is int
         and mode in MODES
         and type(code) is int
         and type(triple) is list
-        and len(cast(list[object], triple)) == 3
+        and len(triple) == 3
         and type(args) is list
     )
-
-
-def _is_result(content: object) -> bool:
-    if type(content) is not list:
-        return False
-    result = cast(list[object], content)
-    return bool(result) and type(result[0]) is int

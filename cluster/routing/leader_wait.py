@@ -8,7 +8,7 @@ repeats the call unchanged after a lost answer.
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from cluster.partition.reads import Waiter
 from cluster.primitives.sizes import bytes_of
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Topics
     from cluster.primitives.view import Result
     from cluster.routing.partitions import LocalPartition
-    from cluster.state.commands import Command
 
 NOT_NOW: Final = (Reason.SHARD_BUSY, Reason.WRITES_STOPPED, Reason.TOO_MANY_PROPOSALS)
 """Temporary refusals: the same command may be accepted a moment later."""
@@ -216,7 +215,8 @@ class LeaderWait(Waiter):
         if self.is_write:
             session, sequence, floor = asked.triple
             head: tuple[object, ...] = (asked.code, session, sequence, floor)
-            partition.submit(cast("Command", head + self._args), self._size, self)
+            command: Any = head + self._args  # A cast would be a call.
+            partition.submit(command, self._size, self)
         else:
             partition.read(asked.code, self._args, self)
         self._request_turn(partition.partition_id)

@@ -43,7 +43,7 @@ class Reach:
 
     def next_hop(self, node: NodeId) -> NodeId:
         """The peer that gets the calls for another node: that node, or a relay; 0 for none."""
-        if self.answers(node):
+        if self._is_connected(node) and node not in self.silent:
             return node
         relay = self._routes.relays.get(node, 0)
         return relay if relay and self.answers(relay) else 0

@@ -97,9 +97,12 @@ def is_row(value: object, fields: tuple[Field, ...]) -> bool:
     if not isinstance(value, (list, tuple)):
         return False
     items = cast("list[object] | tuple[object, ...]", value)
-    return len(items) == len(fields) and all(
-        field.allows(item) for field, item in zip(fields, items, strict=True)
-    )
+    if len(items) != len(fields):
+        return False
+    for at, field in enumerate(fields):  # noqa: SIM110 - a generator takes twice as long
+        if not field.allows(items[at]):
+            return False
+    return True
 
 
 Layout: TypeAlias = tuple[Field, ...]
