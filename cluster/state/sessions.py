@@ -350,7 +350,8 @@ def _bytes_in(result: Result) -> int:
     if type(mark) is not bytes:
         return 0
     if mark == REPLIES:
-        return sum(len(reply) for reply in cast("tuple[bytes, ...]", result[2]))
+        replies = cast("tuple[bytes, ...]", result[2])
+        return len(replies[0]) if len(replies) == 1 else sum(map(len, replies))
     if mark != CONSUMED:
         return 0
     messages = cast("Iterable[tuple[int, bytes, int, int, int]]", result[2])

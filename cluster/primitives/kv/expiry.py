@@ -7,7 +7,7 @@ key with an expiry time has exactly one row, and there are no others.
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.databases import account
@@ -24,18 +24,23 @@ KEYS_PER_COMMAND = 2
 So the cost of an entry is limited, but keys are deleted faster than commands can add them."""
 
 _NEVER_MS = 2**64
-_TIME_BYTES = 8
-_DIGEST_BYTES = 16
+_TIME_BYTES: Final = 8
+_DIGEST_BYTES: Final = 16
+_EXPIRY: Final = Table.EXPIRY
+_DIGESTS_MAX: Final = 256
+_DIGESTED_BYTES_MAX: Final = 128
 
 
 class ExpiryIndex:
     """The EXPIRY table, with a lower bound of its earliest time, so that most log entries need no
     scan."""
 
-    __slots__ = ("_earliest_ms",)
+    __slots__ = ("_digests", "_earliest_ms")
 
     def __init__(self) -> None:
         self._earliest_ms = _NEVER_MS  # a lower bound: deleted rows do not raise it
+        self._digests: dict[bytes, bytes] = {}
+        """Of the latest short keys: a lock or a session soon has its time changed again."""
 
     @property
     def earliest_ms(self) -> int:
@@ -53,12 +58,18 @@ class ExpiryIndex:
         """Changes a key's expiry time; 0 means none."""
         if old_ms == new_ms:
             return
-        digest = blake2b(full, digest_size=_DIGEST_BYTES).digest()
+        digest = self._digests.get(full)
+        if digest is None:
+            digest = blake2b(full, digest_size=_DIGEST_BYTES).digest()
+            if len(self._digests) >= _DIGESTS_MAX:
+                self._digests.clear()
+            if new_ms and len(full) <= _DIGESTED_BYTES_MAX:
+                self._digests[full] = digest
         if old_ms:
-            txn.delete(Table.EXPIRY, old_ms.to_bytes(_TIME_BYTES, "big") + digest)
+            txn.delete(_EXPIRY, old_ms.to_bytes(_TIME_BYTES, "big") + digest)
         if new_ms:
             key = new_ms.to_bytes(_TIME_BYTES, "big") + digest
-            txn.put(Table.EXPIRY, key, seal(key, full))
+            txn.insert(_EXPIRY, key, seal(key, full))
             self._earliest_ms = min(self._earliest_ms, new_ms)
 
     def purge(self, context: Context, commands: int) -> None:

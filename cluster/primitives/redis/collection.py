@@ -29,10 +29,32 @@ TYPE_NAMES: Final = {
 }
 
 _HEAD: Final = Struct("<8sQQ")  # id, elements, bytes of the elements
-_HEAD_BYTES: Final = 24
+HEAD_BYTES: Final = 24
 _pack_head: Final = _HEAD.pack
 _unpack_head: Final = _HEAD.unpack_from
 _ELEMENTS: Final = Table.ELEMENTS
+
+
+def begin_with(db: Database, key: bytes, kind: int, row: tuple[bytes, bytes], extra: bytes) -> None:
+    """Gives a missing key a collection of one element, which `row` has with its place."""
+    context, element = db.writing(), row[1]
+    its_id = context.new_id().to_bytes(ID_BYTES, "big")
+    full = its_id + row[0]
+    context.txn.insert(_ELEMENTS, full, seal(full, element))
+    head: bytes = _pack_head(its_id, 1, len(element))
+    db.put(key, head + extra, 0, kind, gained=1)
+
+
+def end_with(db: Database, key: bytes, head: bytes, place: bytes) -> bytes:
+    """Deletes a collection that has a single row, at `place`, and returns its value."""
+    full = head[:ID_BYTES] + place
+    row = db.txn.get(_ELEMENTS, full)
+    assert row is not None, "the collection has no row at this place"
+    element = unseal(_ELEMENTS, full, row)
+    db.spend(1, len(element))
+    db.writing().txn.delete(_ELEMENTS, full)
+    db.delete(key, with_elements=False)
+    return element
 
 
 class Collection:
@@ -66,7 +88,7 @@ class Collection:
         self._id = head[0]
         self.count = self._saved_count = head[1]
         self.nbytes = head[2]
-        self.extra = packed[_HEAD_BYTES:]
+        self.extra = packed[HEAD_BYTES:]
         """The rest of the head, for what only this kind needs."""
         self.expires_at_ms = 0 if record is None else record.expires_at_ms
         self._is_changed = False

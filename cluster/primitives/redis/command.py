@@ -20,6 +20,8 @@ Words: TypeAlias = tuple[bytes, ...]
 """The name of a command, and its arguments."""
 
 KEY_BYTES_MAX: Final = 4085
+_SURELY_SHORT: Final = min(KEY_BYTES_MAX, KEY_WITH_NAMESPACE_BYTES_MAX)
+_ANY_NUMBER: Final = 1 << 30
 
 NO_KEYS: Final = (0, 0, 0)
 ONE_KEY: Final = (1, 1, 1)
@@ -63,7 +65,7 @@ def counted_keys(at: int, *, target: bool = False) -> Callable[[Words], Words]:
 
     def find(words: Words) -> Words:
         text = words[at] if at < len(words) else b""
-        count = count_in(text)
+        count = 1 if text == b"1" else count_in(text)
         keys = words[at + 1 : at + 1 + count] if at + count < len(words) else ()
         return words[1:2] + keys if target else keys
 
@@ -86,6 +88,9 @@ class Command:
 
     __slots__ = (
         "_has_one_key",
+        "_words_for_one_key",
+        "_words_max",
+        "_words_min",
         "arity",
         "blocks",
         "find_keys",
@@ -131,13 +136,17 @@ class Command:
         self.is_script = "script" in self.flags
         self.is_for_scripts = not self.is_script and "noscript" not in self.flags
         self._has_one_key = keys == ONE_KEY and find_keys is None and abs(arity) > 1
+        self._words_min, self._words_max = abs(arity), arity if arity >= 0 else _ANY_NUMBER
+        is_range = keys[0] == 1 and keys[1] < 0 and find_keys is None
+        self._words_for_one_key = 1 - keys[1] if is_range else -1
+        """With so many words, the second one is the only key, as in most uses of DEL or BLPOP."""
 
     @property
     def has_keys(self) -> bool:
         return self.keys[0] > 0 or self.find_keys is not None
 
     def takes(self, words: int) -> bool:
-        return words == self.arity or 0 < -self.arity <= words
+        return self._words_min <= words <= self._words_max
 
     def keys_in(self, words: Words) -> Words:
         if self.find_keys is not None:
@@ -149,10 +158,13 @@ class Command:
 
     def mistake_in(self, words: Words, namespace: bytes, is_tagged: bool) -> str | None:
         """What is wrong with the number of words or with a key, if anything."""
-        if not self.takes(len(words)):
+        if not self._words_min <= len(words) <= self._words_max:
             return wrong_arity(self.name)
-        if self._has_one_key:
-            return _mistake_in(words[1], namespace, is_tagged)
+        if self._has_one_key or len(words) == self._words_for_one_key:
+            key = words[1]
+            if is_tagged and len(key) + len(namespace) <= _SURELY_SHORT and 0 not in key:
+                return None
+            return _mistake_in(key, namespace, is_tagged)
         keys = self.keys_in(words)
         if len(keys) > ELEMENTS_MAX:
             return TOO_MANY

@@ -49,7 +49,6 @@ class Database:
     limits hold only in a transaction, which can be undone."""
 
     __slots__ = (
-        "_context",
         "_has_written",
         "_is_held",
         "_last_full",
@@ -57,6 +56,7 @@ class Database:
         "_last_stored",
         "_stamp_ms",
         "changes",
+        "context",
         "draw",
         "elements",
         "extra_work",
@@ -74,6 +74,7 @@ class Database:
         "scripting",
         "txn",
         "value_bytes_max",
+        "words_fit",
     )
 
     def __init__(
@@ -89,6 +90,8 @@ class Database:
         self.revision = 0
         """Of the partition, in a read."""
         self.value_bytes_max = 0
+        self.words_fit = False
+        """True if no word of its commands can be longer than that."""
         self.elements = 0
         self.nbytes = 0
         self.extra_work = 0
@@ -107,40 +110,37 @@ class Database:
         """See `put_head`. Whoever sets it calls `settle` before anything else reads the keys."""
         self._is_held = False
         self._stamp_ms = stamp_ms
-        self._context: Context | None = None
+        self.context: Context | None = None
+        """None in a read. Unlike `writing`, it announces no change."""
         self._has_written = False
         self._last_key: bytes | None = None
         self._last_full = b""
         self._last_stored: Record | None = None
 
-    def write_in(self, context: Context, value_bytes_max: int) -> None:
-        self._context = context
+    def write_in(self, context: Context, value_bytes_max: int, packed: bytes = b"") -> None:
+        """`packed` has all the commands that will run, if they are known."""
+        self.words_fit = 0 < len(packed) <= value_bytes_max
+        self.context = context
         self.txn = context.txn
         self.may_be_flushed = context.is_sweeping
         self.value_bytes_max = value_bytes_max
 
     def writing(self) -> Context:
         """The context for a change."""
-        assert self._context is not None, "a read changes nothing"
+        assert self.context is not None, "a read changes nothing"
         self._has_written = True
         self.changes += 1
-        return self._context
-
-    @property
-    def context(self) -> Context | None:
-        """None in a read. Unlike `writing`, it announces no change."""
-        return self._context
+        return self.context
 
     # --- limits ---
 
     def spend(self, elements: int, nbytes: int) -> None:
         self.elements += elements
         self.nbytes += nbytes
+        if self.elements <= ELEMENTS_MAX and self.nbytes <= READ_BYTES_MAX:
+            return
         if self.is_atomic or not self._has_written:
-            if self.elements > ELEMENTS_MAX:
-                raise TooMuchError(TOO_MANY)
-            if self.nbytes > READ_BYTES_MAX:
-                raise TooMuchError(_TOO_MANY_BYTES)
+            raise TooMuchError(TOO_MANY if self.elements > ELEMENTS_MAX else _TOO_MANY_BYTES)
 
     def take_work(self) -> int:
         """Starts the limits anew; returns the work so far, in elements."""
@@ -163,7 +163,14 @@ class Database:
         return record
 
     def find(self, key: bytes) -> Record | None:
-        return self.live(self._stored(key))
+        stored = self._last_stored if key is self._last_key else self._record_of(key)
+        if stored is None:
+            return None
+        self.spend(0, len(stored.value))
+        at_ms = stored.expires_at_ms
+        if stored.flushed or (at_ms and (at_ms <= self._stamp_ms or at_ms <= self.now_ms)):
+            return self.live(stored)
+        return stored
 
     def string(self, key: bytes) -> Record | None:
         record = self.find(key)
@@ -182,21 +189,29 @@ class Database:
         gained: int = 0,
     ) -> None:
         """Sets a string, or the head of a collection that has `gained` so many elements."""
-        stored = self._stored(key)
+        stored = self._last_stored if key is self._last_key else self._record_of(key)
+        if stored is not None:
+            self.spend(0, len(stored.value))
         full = self._last_full
         context = self.writing()
-        self.spend(0, WRITE_COST * len(value))
+        self.nbytes += WRITE_COST * len(value)
+        if self.is_atomic:  # After a change, only a transaction has limits.
+            self.spend(0, 0)
         if kind <= STRING:  # Other namespaces keep the history that they are set to.
             kind = STRING if self.is_tagged else 0
         else:
             note_growth(context, kind, full, gained)
-        self.forget()
+        if self._is_held:
+            self.settle()
+        self._last_key = None
         kv.store(context, full, stored, expires_at_ms, value, counter=counter, kind=kind)
 
     def put_head(self, key: bytes, head: bytes, expires_at_ms: int, kind: int, gained: int) -> None:
         """As `put`. If only the elements of a collection have changed, its record is *held* in
         memory, so that a run of commands on one key reads and writes its row once."""
-        record = kv.live(self._record_of(key), self._stamp_ms) if self.may_hold else None
+        record = self._record_of(key) if self.may_hold else None
+        if record is not None:
+            record = kv.live(record, self._stamp_ms)
         if (
             record is None
             or record.kind != kind
@@ -213,7 +228,7 @@ class Database:
 
     def settle(self) -> None:
         """Writes the held record, if any."""
-        record, context = self._last_stored, self._context
+        record, context = self._last_stored, self.context
         if self._is_held and record is not None and context is not None:
             self._is_held = False
             keyspace.put(context.txn, self._last_full, record)
@@ -239,13 +254,15 @@ class Database:
 
     def watch(self, key: bytes) -> int:
         """What `has_changed` compares with."""
-        record, context = self.find(key), self._context
+        record, context = self.find(key), self.context
         if record is not None:
             return record.version
         return _MISSING | (self.revision if context is None else context.revision)
 
     def has_changed(self, key: bytes, watched: int) -> bool:
-        stored = self._stored(key)
+        stored = self._record_of(key)
+        if stored is not None:
+            self.spend(0, len(stored.value))
         if not watched & _MISSING:
             record = self.live(stored)
             return watched != (0 if record is None else record.version)
@@ -256,17 +273,19 @@ class Database:
 
     def flush_ledger(self) -> None:
         """Call this before a look at the rows of counts or traces."""
-        if self._context is not None:
-            self._context.ledger.flush(self._context.txn)
+        if self.context is not None:
+            self.context.ledger.flush(self.context.txn)
 
     def forget(self) -> None:
         """Drops the record that was read last, which most commands need twice."""
-        self.settle()
+        if self._is_held:
+            self.settle()
         self._last_key = None
 
     def _record_of(self, key: bytes) -> Record | None:
         if key is not self._last_key and not (self._is_held and key == self._last_key):
-            self.settle()
+            if self._is_held:
+                self.settle()
             full = self.prefix + key
             if self.may_be_flushed:
                 self._last_stored = keyspace.get(self.txn, full)
@@ -274,12 +293,6 @@ class Database:
                 self._last_stored = keyspace.get_unflushed(self.txn, full)
             self._last_key, self._last_full = key, full
         return self._last_stored
-
-    def _stored(self, key: bytes) -> Record | None:
-        stored = self._record_of(key)
-        if stored is not None:
-            self.spend(0, len(stored.value))
-        return stored
 
     # --- for replies ---
 
@@ -299,7 +312,7 @@ class Database:
         """In a log entry all replicas draw the same."""
         if self.draw >= 0:
             return Dice(b"%d effect %d" % (self.now_ms, self.draw))
-        number = next(_READS_WITH_DICE) if self._context is None else self._context.new_id()
+        number = next(_READS_WITH_DICE) if self.context is None else self.context.new_id()
         return Dice(b"%d %d" % (self.now_ms, number))
 
 

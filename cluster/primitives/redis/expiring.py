@@ -31,7 +31,11 @@ _UNIT_OF: Final = {
 def time_of(db: Database, name: bytes, unit: bytes, text: bytes, least: int = 1) -> int:
     """A time in unix milliseconds, at most the last one that a key can have."""
     step_ms, from_now = UNITS[unit]
-    given_ms = to_int(text) * step_ms
+    return time_from(db, name, to_int(text) * step_ms, from_now, least)
+
+
+def time_from(db: Database, name: bytes, given_ms: int, from_now: bool, least: int = 1) -> int:
+    """As `time_of`, for a time that is parsed already."""
     at_ms = given_ms + db.now_ms if from_now else given_ms
     if given_ms < least or at_ms > INT_MAX:
         raise CommandError(f"ERR invalid expire time in '{shown(name.lower())}' command")

@@ -10,8 +10,9 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.kept import LIST
-from cluster.primitives.redis.collection import Collection
+from cluster.primitives.redis.collection import HEAD_BYTES, Collection, begin_with, end_with
 from cluster.primitives.redis.database import ELEMENTS_MAX, WRITE_COST
 from cluster.primitives.redis.replies import CommandError
 
@@ -36,11 +37,30 @@ _ENDS: Final = Struct("<qqQQ")
 _pack_place: Final = _PLACE.pack
 _pack_ends: Final = _ENDS.pack
 _unpack_ends: Final = _ENDS.unpack
+_FIRST_PLACE: Final[bytes] = _pack_place(True, 0)
+_FIRST_ENDS: Final[bytes] = _pack_ends(0, 0, 1, 1)
+_COUNT_OF_ONE: Final = (1).to_bytes(8, "little")
 _WORN_OUT: Final = "ERR the list has no position left at this end: move its elements to a new key"
 
 
 def open_list(db: Database, key: bytes) -> ListRows:
     return ListRows(db, key, db.find(key))
+
+
+def push_first(db: Database, key: bytes, element: bytes) -> None:
+    """Pushes to a missing key. A queue whose workers keep up has at most one element, so this and
+    `take_from` do without a `ListRows`. Rows and work are the same as with one."""
+    db.spend(1, WRITE_COST * len(element))
+    begin_with(db, key, LIST, (_FIRST_PLACE, element), _FIRST_ENDS)
+
+
+def take_from(db: Database, key: bytes, record: Record, side: int) -> bytes:
+    """Removes the outermost element of the list that an existing key must be."""
+    head = record.head
+    is_single = record.kind == LIST and head.startswith(_COUNT_OF_ONE, ID_BYTES)
+    if is_single and head[HEAD_BYTES:] == _FIRST_ENDS:
+        return end_with(db, key, head, _FIRST_PLACE)
+    return ListRows(db, key, record).take(side)
 
 
 class ListRows(Collection):

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import SCRIPTS
 from cluster.primitives.redis.command import Command
 from cluster.primitives.redis.database import WRITE_COST, check_reply
-from cluster.primitives.redis.list_rows import LEFT, RIGHT, open_list
+from cluster.primitives.redis.list_rows import LEFT, RIGHT, ListRows, open_list, push_first
 from cluster.primitives.redis.numbers import at_least, to_int
 from cluster.primitives.redis.replies import (
     OK,
+    ONE,
     SYNTAX,
     ZERO,
     CommandError,
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.redis.list_rows import Item, ListRows
+    from cluster.primitives.redis.list_rows import Item
 
 _FRAME_BYTES: Final = 12
 """At most what RESP adds to an element."""
@@ -47,9 +48,13 @@ def elements_reply(items: list[Item]) -> bytes:
 
 
 def _push(db: Database, words: Words) -> bytes:
-    rows, side = open_list(db, words[1]), side_of(words[0])
-    if not rows.count and words[0][-1] in b"Xx":
+    record = db.find(words[1])
+    if record is None and words[0][-1] in b"Xx":
         return ZERO
+    if record is None and len(words) == 3:
+        push_first(db, words[1], words[2])
+        return ONE
+    rows, side = ListRows(db, words[1], record), side_of(words[0])
     elements = [words[at] for at in range(2, len(words))]
     rows.afford(side, elements)
     rows.push(side, elements)

@@ -39,15 +39,10 @@ _PLACES: Final = 17
 
 def _plain(text: bytes) -> int:
     """The value of a few digits without a leading zero, as most numbers are; else -1."""
-    size, number = len(text), 0
-    if not 0 < size <= _PLAIN_DIGITS_MAX or (text[0] == 48 and size > 1):
-        return -1
-    for at in range(size):
-        digit = text[at] - 48
-        if not 0 <= digit <= 9:
-            return -1
-        number = 10 * number + digit
-    return number
+    size = len(text)
+    if size == 1:
+        return text[0] - 48 if 48 <= text[0] <= 57 else -1
+    return int(text) if size <= _PLAIN_DIGITS_MAX and text.isdigit() and text[0] != 48 else -1
 
 
 def to_int(text: bytes, problem: str = NO_INTEGER) -> int:

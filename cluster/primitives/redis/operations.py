@@ -76,7 +76,7 @@ def _write(context: Context, command: WriteCommand) -> Result:
     if commands is None:
         return running.MALFORMED
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
-    db.write_in(context, value_bytes_max)
+    db.write_in(context, value_bytes_max, packed)
     if not running.is_here(db, commands, context):
         return running.ELSEWHERE
     if not db.is_atomic:

@@ -13,7 +13,7 @@ from cluster.levels import SCRIPTS
 from cluster.primitives.kv.kept import LIST, ZSET
 from cluster.primitives.redis.command import NO_KEYS, ONE_KEY, TWO_KEYS, Command, Wait, counted_keys
 from cluster.primitives.redis.database import check_reply
-from cluster.primitives.redis.list_rows import LEFT, RIGHT, open_list
+from cluster.primitives.redis.list_rows import LEFT, RIGHT, ListRows, open_list, take_from
 from cluster.primitives.redis.lists import elements_reply, side_of
 from cluster.primitives.redis.numbers import at_least, to_float
 from cluster.primitives.redis.replies import (
@@ -42,6 +42,8 @@ _PAIR_BYTES: Final = 40
 """At most what RESP adds to an entry of a sorted set."""
 _PART_BYTES: Final = 256 << 10
 _TIMEOUT_MS_END: Final = 2.0**63
+_SECONDS_DIGITS_MAX: Final = 9
+"""So many digits are always a valid timeout."""
 
 
 def _timeout_ms(text: bytes) -> int:
@@ -69,11 +71,12 @@ def _pop(db: Database, words: Words) -> bytes:
         raise CommandError(wrong_arity(words[0].lower().decode()))
     has_count, side = len(words) == 3, side_of(words[0])
     count = at_least(0, words[2], "ERR value is out of range, must be positive") if has_count else 1
-    rows = open_list(db, words[1])
-    if not rows.count:
+    record = db.find(words[1])
+    if record is None:
         return null_array(db.resp3) if has_count else null(db.resp3)
     if not has_count:
-        return bulk(rows.take(side))
+        return bulk(take_from(db, words[1], record, side))
+    rows = ListRows(db, words[1], record)
     items = rows.peek(side, count)
     reply = elements_reply(items)
     rows.pop(side, items)
@@ -154,12 +157,14 @@ class _Pop:
 
 def _pop_element(db: Database, words: Words) -> bytes:
     """BLPOP and BRPOP."""
-    _timeout_ms(words[-1])
+    if len(words[-1]) > _SECONDS_DIGITS_MAX or not words[-1].isdigit():
+        _timeout_ms(words[-1])
     side = LEFT if words[0][1] in b"Ll" else RIGHT
     for at in range(1, len(words) - 1):
-        rows = open_list(db, words[at])
-        if rows.count:
-            return b"*2\r\n%b%b" % (bulk(words[at]), bulk(rows.take(side)))
+        key = words[at]
+        record = db.find(key)
+        if record is not None:
+            return b"*2\r\n%b%b" % (bulk(key), bulk(take_from(db, key, record, side)))
         db.spend(1, 0)
     return null_array(db.resp3)
 

@@ -57,7 +57,8 @@ def integer(number: int) -> bytes:
 
 
 def bulk(value: bytes) -> bytes:
-    return b"$%b\r\n%b\r\n" % (decimal(len(value)), value)
+    size = len(value)
+    return b"$%b\r\n%b\r\n" % (_SMALL[size] if size < _SMALL_END else b"%d" % size, value)
 
 
 def array(items: list[bytes]) -> bytes:

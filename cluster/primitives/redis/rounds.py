@@ -50,7 +50,7 @@ def apply_effects(context: Context, command: EffectsCommand) -> Result:
     if commands is not None:
         context.effects_run += 1
         db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
-        db.write_in(context, value_bytes_max)
+        db.write_in(context, value_bytes_max, packed)
         for number, words in enumerate(commands):
             db.draw = draw_of(place, number)
             running.run(db, words)

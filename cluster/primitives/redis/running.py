@@ -39,11 +39,14 @@ def run_pipeline(db: Database, commands: tuple[Words, ...]) -> Result:
     replies: list[bytes] = []
     work = nbytes = 0
     db.may_hold, name = True, b""
+    row: Command | None = None
     for words in commands:
         if words[0] != name:  # Commands of another name may read rows without `db`.
             db.settle()
-            name = words[0]
-        reply = run(db, words)
+            name, row = words[0], None
+        if row is None or row.is_sub:
+            row = _row_of(db, words)
+        reply = _run(db, row, words)
         replies.append(reply)
         work += 1 + db.take_work()
         nbytes += len(reply)
@@ -69,8 +72,19 @@ def run_all(db: Database, commands: tuple[Words, ...]) -> tuple[bytes, ...]:
 
 def run(db: Database, words: Words) -> bytes:
     """The reply of one command. Raises `TooMuchError` only if the database `is_atomic`."""
+    return _run(db, _row_of(db, words), words)
+
+
+def _row_of(db: Database, words: Words) -> Command | None:
+    """None for a command that the partition does not run, or not at its level."""
     row, context = look_up(COMMANDS, words), db.context
     if row is None or row.run is None or row.level > (NEWEST if context is None else context.level):
+        return None
+    return row
+
+
+def _run(db: Database, row: Command | None, words: Words) -> bytes:
+    if row is None:
         return error(UNKNOWN)
     mistake = row.mistake_in(words, db.namespace, db.is_tagged)
     if mistake is not None:
@@ -85,18 +99,19 @@ def run(db: Database, words: Words) -> bytes:
 
 def run_row(db: Database, row: Command, words: Words) -> bytes:
     """Runs a command without a mistake in its words. Raises `CommandError`."""
-    assert row.run is not None, "only the node serves this command"
+    function, scripting = row.run, db.scripting
+    assert function is not None, "only the node serves this command"
     if row.is_write:
         if db.context is None:
             raise CommandError("ERR a read cannot carry a command that writes")
-        for at in range(2, len(words)):
-            db.check_value(len(words[at]))
-    scripting = db.scripting
-    if scripting is not None and row.is_write and not row.is_script:
-        return scripting.record(db, row, words)
+        if not db.words_fit:
+            for at in range(2, len(words)):
+                db.check_value(len(words[at]))
+        if scripting is not None and not row.is_script:
+            return scripting.record(db, row, words)
     if scripting is None and row.is_script:
         raise CommandError("ERR a request with scripts needs the flag SCRIPTED")
-    return row.run(db, words)
+    return function(db, words)
 
 
 def undone(excess: TooMuchError) -> Result:

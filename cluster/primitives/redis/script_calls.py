@@ -140,11 +140,11 @@ class ScriptCalls(Scripting):
         context = db.context
         if context is not None and row.level > context.level:
             raise CommandError(UNKNOWN)  # The replicas would not run it.
-        if not row.takes(len(words)):
+        mistake = row.mistake_in(words, db.namespace, db.is_tagged)
+        if mistake is not None and not row.takes(len(words)):
             raise CommandError(_WRONG_ARITY)
         if not row.is_for_scripts:
             raise CommandError(_NOT_ALLOWED)
-        mistake = row.mistake_in(words, db.namespace, db.is_tagged)
         if mistake is not None:
             raise CommandError(mistake)
         if db.is_tagged:

@@ -106,7 +106,7 @@ def _compile(db: Database, box: Sandbox, text: bytes) -> bytes:
 
 
 def _keys_and_arguments(words: Words) -> tuple[Words, Words]:
-    count = to_int(words[2])
+    count = 1 if words[2] == b"1" else to_int(words[2])
     if count > len(words) - 3:
         raise CommandError("ERR Number of keys can't be greater than number of args")
     if count < 0:

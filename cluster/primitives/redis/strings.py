@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.command import ALL_KEYS, KEY_PAIRS, Command
 from cluster.primitives.redis.database import check_reply
-from cluster.primitives.redis.expiring import UNITS, expire_at, time_of
+from cluster.primitives.redis.expiring import UNITS, expire_at, time_from, time_of
 from cluster.primitives.redis.numbers import (
     DIGIT_COST,
     INT_MAX,
@@ -38,13 +38,16 @@ if TYPE_CHECKING:
 class _Options:
     """Those of SET, or of GETEX."""
 
-    __slots__ = ("condition", "expiry", "gets", "time")
+    __slots__ = ("condition", "expiry", "from_now", "gets", "given_ms", "has_time", "time")
 
     def __init__(self, words: Words, *, of_set: bool) -> None:
         self.condition = b""
         self.expiry = b""
         self.time = b""
         self.gets = False
+        self.has_time = self.from_now = False
+        self.given_ms = 0
+        """These three are for SET only, whose time is checked before its key."""
         at = 0
         while at < len(words):
             word = words[at].upper()
@@ -62,6 +65,25 @@ class _Options:
                 at += 1
             else:
                 raise CommandError(SYNTAX)
+        if of_set and self.expiry in UNITS:
+            step_ms, self.from_now = UNITS[self.expiry]
+            self.has_time, self.given_ms = True, to_int(self.time) * step_ms
+
+
+_KNOWN_MAX: Final = 256
+_known: Final[dict[Words, _Options]] = {}
+"""The latest options of SET: a cache or a lock sends the same ones with every key."""
+
+
+def _set_options(words: Words) -> _Options:
+    options = _known.get(words)
+    if options is None:
+        options = _Options(words, of_set=True)
+        if len(words) <= 4 and sum([len(word) for word in words]) <= 40:
+            if len(_known) >= _KNOWN_MAX:
+                _known.clear()
+            _known[words] = options
+    return options
 
 
 def _get(db: Database, words: Words) -> bytes:
@@ -99,8 +121,8 @@ def _set(db: Database, words: Words) -> bytes:
     if len(words) == 3:
         db.put(key, words[2], 0)
         return OK
-    options = _Options(words[3:], of_set=True)
-    at_ms = time_of(db, words[0], options.expiry, options.time) if options.expiry in UNITS else 0
+    options = _set_options(words[3:])
+    at_ms = time_from(db, words[0], options.given_ms, options.from_now) if options.has_time else 0
     record = db.string(key) if options.gets else db.find(key)
     if options.condition == (b"XX" if record is None else b"NX"):
         return db.value_of(record) if options.gets else null(db.resp3)

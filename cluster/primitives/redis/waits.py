@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from cluster.levels import SCRIPTS
 from cluster.primitives.kv import keyspace
@@ -10,7 +10,7 @@ from cluster.primitives.kv.kept import LIST, STREAM
 from cluster.primitives.redis import running
 from cluster.primitives.redis.command import Wait
 from cluster.primitives.redis.database import Database, prefix_of
-from cluster.primitives.redis.replies import CommandError
+from cluster.primitives.redis.replies import CommandError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.state.commands import EMPTY, REPLIES
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.context import Context
     from cluster.primitives.operation import Topics
-    from cluster.primitives.redis.command import Words
+    from cluster.primitives.redis.command import Command, Words
     from cluster.primitives.view import Result as ReadResult
     from cluster.primitives.view import View
     from cluster.state.commands import Result
@@ -47,7 +47,7 @@ same one again and again."""
 class Blocking:
     """What follows from the bytes of a blocking request alone."""
 
-    __slots__ = ("_topics", "commands", "full_keys", "wait")
+    __slots__ = ("_topics", "commands", "full_keys", "row", "wait")
 
     def __init__(self, namespace: bytes, flags: int, packed: bytes) -> None:
         commands = running.decode(packed)
@@ -55,6 +55,8 @@ class Blocking:
         """One, or none if the request is malformed."""
         self.wait = _wait_of(self.commands[0]) if self.commands else _NO_WAIT
         """Has no keys if the command does not block, or has a mistake, which running it tells."""
+        self.row = _checked(commands[0], namespace, flags) if commands and self.wait.keys else None
+        """None unless the command blocks, and its words have no mistake."""
         prefix = prefix_of(namespace, flags)
         self.full_keys = [prefix + key for key in self.wait.keys]
         self._topics: Topics = ()
@@ -87,12 +89,12 @@ def take(context: Context, command: TakeCommand) -> Result:
         return running.MALFORMED
     flags &= TAGGED | RESP3
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
-    db.write_in(context, value_bytes_max)
+    db.write_in(context, value_bytes_max, packed)
     if not running.is_here(db, commands, context):
         return running.ELSEWHERE
     replies: tuple[bytes, ...] = ()
     if context.redis_work < running.ENTRY_WORK_MAX:
-        reply = running.run(db, commands[0])
+        reply = _run(db, blocking, context.level)
         context.redis_work += 1 + db.take_work()
         if wait.keys and reply in _NULLS:
             return _NOTHING
@@ -103,6 +105,16 @@ def take(context: Context, command: TakeCommand) -> Result:
             if wait.kind == STREAM or keyspace.get(context.txn, full) is not None:
                 context.touch(key_topic(wait.kind, full), 1)
     return 0, REPLIES, replies
+
+
+def _run(db: Database, blocking: Blocking, level: int) -> bytes:
+    row, words = blocking.row, blocking.commands[0]
+    if row is None or row.level > level:
+        return running.run(db, words)
+    try:
+        return running.run_row(db, row, words)
+    except CommandError as failure:
+        return error(str(failure))
 
 
 def await_data(view: View, args: Sequence[object]) -> ReadResult:
@@ -141,7 +153,14 @@ def pushed_to(command: Sequence[object]) -> Topics:
 
 
 def _blocking_in(args: Sequence[object]) -> Blocking:
-    return blocking_of(cast(bytes, args[0]), cast(int, args[1]), cast(bytes, args[2]))
+    fields: Sequence[Any] = args  # Casts would be calls.
+    return blocking_of(fields[0], fields[1], fields[2])
+
+
+def _checked(words: Words, namespace: bytes, flags: int) -> Command | None:
+    row = look_up(COMMANDS, words)
+    is_right = row is not None and row.mistake_in(words, namespace, flags & TAGGED != 0) is None
+    return row if is_right else None
 
 
 def _wait_of(words: Words) -> Wait:

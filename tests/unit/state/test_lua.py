@@ -209,3 +209,16 @@ def test_a_script_on_a_busy_machine_ends_by_the_clock(monkeypatch):
 def test_each_thread_has_its_own():
     with ThreadPoolExecutor(1) as pool:
         assert pool.submit(sandbox).result() is not sandbox()
+
+
+def test_short_scripts_share_a_reading_of_the_threads_clock(monkeypatch):
+    now, readings = 0.0, []
+    monkeypatch.setattr(stopwatch, "perf_counter", lambda: now)
+    monkeypatch.setattr(stopwatch, "thread_time", lambda: readings.append(now) or min(now, 0.01))
+    watch = Stopwatch(1.0)
+    for seconds in [0.000_01] * 1000 + [5.0]:  # During the last one, the thread does not run.
+        watch.start()
+        now += seconds
+        watch.stop()
+    assert watch.used == pytest.approx(0.01)
+    assert len(readings) <= 12

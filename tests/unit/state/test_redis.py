@@ -7,6 +7,7 @@ import pytest
 from cluster.levels import RUNS
 from cluster.partition.replica import Replica
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history
+from cluster.primitives.redis import strings
 from cluster.primitives.redis.running import ENTRY_WORK_MAX
 from cluster.primitives.table import new_machine
 from cluster.primitives.transaction.layouts import TXN_COMMIT
@@ -205,3 +206,12 @@ def test_both_kinds_of_clients_leave_rows_that_agree_on_every_replica(seed):
     assert other.apply(bench.log, len(bench.log)) == bench.results
     with other.view() as (txn, _):
         assert all(list(txn.scan(table, b"")) == bench.rows(table) for table in Table)
+
+
+def test_the_options_of_set_are_remembered_within_a_limit(bench):
+    bench.one(redis(*[f"SET k v PX {1000 + number}" for number in range(600)]))
+    bench(["SET", "k", "v", *["NX"] * 1000])
+    assert 0 < len(strings._known) <= 256
+    assert max(map(len, strings._known)) <= 4
+    bench("SET k v PX 1599", at_ms=500)
+    assert bench("PTTL k", at_ms=600) == 1499, "the time counts from each command"

@@ -5,12 +5,13 @@ from random import Random
 import pytest
 
 from cluster.primitives.kv import keyspace
-from cluster.primitives.redis import list_rows, running
+from cluster.primitives.redis import list_rows, lists, running
 from cluster.primitives.redis.database import ELEMENTS_MAX, Database
 from cluster.primitives.redis.replies import CommandError
 from cluster.state.store import Table
 from flo.wire.messages.redis import TAGGED
-from tests.unit.state.redis_bench import DATABASE, PREFIX, RedisBench, words_of
+from tests.support.builds import interpreted_only
+from tests.unit.state.redis_bench import DATABASE, PREFIX, RedisBench, redis, words_of
 
 
 @pytest.fixture
@@ -130,3 +131,26 @@ def test_the_last_position_is_refused_before_a_change(bench):
         rows.afford(list_rows.RIGHT, [b"b"])
         with pytest.raises(CommandError, match="no position left"):
             rows.afford(list_rows.RIGHT, [b"b", b"c"])
+
+
+def outcome_of_a_queue():
+    rng, bench, seen = Random(0), RedisBench(), []
+    forms = ("LPUSH l a", "RPUSH l bc", "LPOP l", "RPOP l", "BRPOP m l 0", "PEXPIRE l 3", "GET l")
+    for at_ms in range(400):
+        seen.append(bench.one(redis(*rng.choices(forms, k=rng.randint(1, 3))), at_ms=at_ms))
+        seen += [bench.replica._machine.context.redis_work, bench.replica.digest()]
+    return seen
+
+
+@interpreted_only("it replaces a function and a constant")
+def test_a_list_of_one_element_has_the_rows_and_the_work_of_any_list(monkeypatch):
+    def push_first(db, key, element):
+        rows = list_rows.ListRows(db, key, None)
+        rows.afford(list_rows.LEFT, [element])
+        rows.push(list_rows.LEFT, [element])
+        rows.save()
+
+    with_shortcuts = outcome_of_a_queue()
+    monkeypatch.setattr(lists, "push_first", push_first)
+    monkeypatch.setattr(list_rows, "_FIRST_ENDS", b"of no list")
+    assert outcome_of_a_queue() == with_shortcuts

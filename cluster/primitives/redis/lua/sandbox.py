@@ -73,6 +73,8 @@ class Compiled(NamedTuple):
 def sandbox() -> Sandbox:
     """One of this thread in which no script rests."""
     boxes: list[Sandbox] = vars(_threads).setdefault("boxes", [])
+    if boxes and not (boxes[0].is_busy or boxes[0].is_broken):
+        return boxes[0]
     for at, box in enumerate(boxes):
         if box.is_broken:
             boxes[at] = Sandbox()
