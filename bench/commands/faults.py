@@ -178,7 +178,7 @@ def recovery(
     Scenarios, all of them unless some are given; what happens while the node is away:
       restart   nothing: kill -9, and a start some seconds later
       missed    the others take many writes
-      rebuild   its states are not to be believed, as after a crash of its system
+      rebuild   its system crashes; from level 17 on, this costs no more than a restart
       repair    its disk is lost
     """
     _needs_a_majority(nodes)

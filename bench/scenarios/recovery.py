@@ -117,9 +117,8 @@ SCENARIOS: dict[str, Callable[[_Bench], Callable[[], Awaitable[None]]]] = {
 }
 """By name, what happens while the node is stopped.
 
-restart: nothing. missed: the others accept many writes. rebuild: its states are not trusted, as
-after a crash of the operating system, and are rebuilt from snapshots and log. repair: its disk is
-lost.
+restart: nothing. missed: the others accept many writes. rebuild: the operating system crashes, so
+states without a checkpoint are rebuilt from snapshots and log. repair: its disk is lost.
 """
 
 

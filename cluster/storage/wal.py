@@ -281,7 +281,7 @@ class Wal:
             replay.finish()
         except BadRecord as error:
             raise WalDamaged(segment_name(min(recovered.ends)), 0, str(error)) from error
-        settle_tail(storage, recovered, segment_bytes=config.segment_bytes)
+        settle_tail(storage, recovered, config)
         for name in storage.list():
             if name.endswith(UNFINISHED_SUFFIX):
                 storage.remove(name)

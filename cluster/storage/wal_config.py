@@ -39,14 +39,16 @@ class WalConfig:
             raise ValueError(f"tail_bytes {self.tail_bytes} is negative")
         if self.segment_bytes > _SEGMENT_BYTES_MAX:
             raise ValueError(f"segment_bytes {self.segment_bytes} is over {_SEGMENT_BYTES_MAX}")
-        if self.segment_bytes < self._segment_bytes_min():
+        if self.segment_bytes < self.write_bytes_max:
             raise ValueError(
                 f"segment_bytes {self.segment_bytes} is too small: a batch never spans two "
                 f"segments, so batch_bytes_max {self.batch_bytes_max} and groups_max "
-                f"{self.groups_max} need {self._segment_bytes_min()}"
+                f"{self.groups_max} need {self.write_bytes_max}"
             )
 
-    def _segment_bytes_min(self) -> int:
+    @property
+    def write_bytes_max(self) -> int:
+        """Maximum size of one write: a batch with all headers, heads and commit records."""
         heads = self.groups_max * (HEAD.size + COMMIT.size)
         return SEGMENT_HEADER.size + BATCH_HEADER.size + heads + self.batch_bytes_max
 

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.storage.files import Storage
+    from cluster.storage.wal_config import WalConfig
     from cluster.storage.wal_format import BatchHeader, SegmentHeader
 
     Replay = Callable[[Location, memoryview], None]
@@ -82,19 +83,21 @@ def recover(storage: Storage, replay: Replay) -> Recovered:
     return Recovered(scan.tail, scan.ends, spares)
 
 
-def settle_tail(storage: Storage, recovered: Recovered, *, segment_bytes: int) -> None:
+def settle_tail(storage: Storage, recovered: Recovered, config: WalConfig) -> None:
     """Make the result of `recover` durable; call it before anything else is written.
 
     - The last batch is written and synced again. It may be in the page cache only: the process was
       killed before its sync, or that sync failed, after which another sync of the same pages proves
       nothing.
-    - Everything after it is filled with zero bytes, so that no remains of a torn batch can ever be
-      taken for a valid one. This includes ranges that read as zero, since those may be in the cache
-      only. Unused segments also get the configured size.
+    - Wherever the next batch may have been begun, after it or in an unused segment, the length of a
+      write is filled with zero bytes, so that no remains of a torn batch can ever be taken for a
+      valid one. This includes ranges that read as zero, since those may be in the cache only.
+      Unused segments also get the configured size.
     """
     for sequence in recovered.spares:
         file = storage.open(segment_name(sequence))
-        fill_zeros(file, 0, max(segment_bytes, file.size()))
+        fill_zeros(file, 0, config.write_bytes_max)
+        fill_zeros(file, max(config.write_bytes_max, file.size()), config.segment_bytes)
         file.sync()
         file.close()
     tail = recovered.tail
@@ -102,7 +105,7 @@ def settle_tail(storage: Storage, recovered: Recovered, *, segment_bytes: int) -
         file = storage.open(segment_name(tail.sequence))
         start = 0 if tail.start == SEGMENT_HEADER.size else tail.start
         file.write_at(start, file.read_at(start, tail.end - start))
-        fill_zeros(file, tail.end, file.size())
+        fill_zeros(file, tail.end, min(tail.end + config.write_bytes_max, file.size()))
         file.sync()
         file.close()
 

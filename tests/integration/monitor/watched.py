@@ -95,7 +95,8 @@ class Watched(InProcessNodes):
         return Scrape((await self.running[node].monitor.metrics("*/*"))[0])
 
     async def flo(self, *arguments: str, color: bool = False) -> Result:
-        command = [*(["--host", self.endpoints] if self.running else []), *arguments]
+        stopped = ",".join(map(self.endpoint, self.ports))
+        command = ["--host", self.endpoints or stopped, *arguments]
         return await asyncio.to_thread(CliRunner().invoke, main, command, color=color)
 
     async def carry_out(self, advice: str) -> None:

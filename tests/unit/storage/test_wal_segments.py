@@ -5,20 +5,22 @@ from __future__ import annotations
 import logging
 from dataclasses import replace
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 
 from cluster.storage.records import GroupHead, HardState, decode_records
 from cluster.storage.wal import Wal
+from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_errors import WalDamaged, WalFailed, WalFull
 from cluster.storage.wal_format import BATCH_HEADER, segment_name
 from tests.support.memory_files import Crash, MemoryStorage, Operation
 from tests.unit.storage.wal_kit import (
     ONE,
     SMALL,
+    THREE,
     TWO,
     append,
+    batches,
     image,
     last_index,
     layout,
@@ -27,9 +29,6 @@ from tests.unit.storage.wal_kit import (
     stored,
     sync,
 )
-
-if TYPE_CHECKING:
-    from cluster.storage.wal_config import WalConfig
 
 
 def _heads(segment: bytes) -> dict[int, GroupHead]:
@@ -373,3 +372,19 @@ def test_a_large_log_warns_once_each_time_it_grows_large(caplog: pytest.LogCaptu
             sync(wal)
     assert len(caplog.records) == 4, "and when it has been small in between"
     assert "warn_bytes" in caplog.text
+
+
+def test_a_start_erases_only_where_a_torn_batch_can_be() -> None:
+    config = WalConfig(segment_bytes=1 << 16, batch_bytes_max=1024, groups_max=4)
+    storage = MemoryStorage()
+    batches(storage, 2, config)
+    end = layout(image(storage)[ONE])[-1].end
+    old = b"\x01" * config.segment_bytes
+    storage = stored({ONE: image(storage)[ONE][:end] + old[end:], TWO: old, THREE: old[:9000]})
+
+    assert Wal.open(storage, config).group(1).last_index == 2
+
+    files, erased = image(storage), bytes(config.write_bytes_max)
+    assert files[ONE][end:] == erased + old[end + len(erased) :]
+    assert files[TWO] == erased + old[len(erased) :]
+    assert files[THREE] == (erased + old[len(erased) : 9000]).ljust(len(old), b"\0")
