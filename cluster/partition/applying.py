@@ -48,6 +48,9 @@ class Applying:
         self._bytes_max = limits.apply_bytes_per_turn
         self._until = 0.0
         self._has_time = lambda: clock.monotonic() < self._until
+        self._replay_end = log.last_index if log.last_index > replica.applied_index else 0
+        """The last entry that the log had at the start; 0 once that index is applied."""
+        replica.progress.note_replay(is_on=self._replay_end > 0)
         log.note_applied(replica.applied_index)
 
     def run(self) -> "list[tuple[Entry, list[Result]]]":
@@ -67,9 +70,14 @@ class Applying:
             # Nothing was applied; a later tick tries again.
             self._note_full(error)
             return []
-        self._note_space()
-        self._log.note_applied(self._replica.applied_index)
-        self._group.note_applied(self._replica.applied_index)
+        if self.disk_full:
+            self._note_space()
+        applied_index = self._replica.applied_index
+        self._log.note_applied(applied_index)
+        self._group.note_applied(applied_index)
+        if 0 < self._replay_end <= applied_index:
+            self._replay_end = 0
+            self._replica.progress.note_replay(is_on=False)
         return [(entries[place], each) for place, each in enumerate(results)]
 
     def store(self) -> None:

@@ -37,6 +37,10 @@ class Progress:
             if self.on_step is not None:
                 self.on_step()
 
+    def note_replay(self, *, is_on: bool) -> None:
+        if self._read_ahead is not None:
+            self._read_ahead.note_replay(is_on=is_on)
+
     def sequential(self) -> AbstractContextManager[None]:
         """Surrounds a read of all rows."""
         return nullcontext() if self._read_ahead is None else self._read_ahead.sequential()

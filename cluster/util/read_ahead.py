@@ -1,4 +1,4 @@
-"""Turns the kernel's read-ahead off after a start, and for states that exceed memory. Linux only.
+"""Turns the kernel's read-ahead off during a replay, and for states that exceed memory. Linux only.
 
 With it, a cold row reads hundreds of kilobytes, which evict pages that are needed. Without it,
 copies, large values and warming the cache are ten times slower. LMDB's own flag is fixed when a
@@ -18,8 +18,6 @@ from typing import Final
 
 _LOOK_EVERY_S: Final = 2
 _LARGE_ROW_BYTES: Final = 32 << 10
-REPLAY_S: Final = 10.0
-"""A replay touches rows all over a cold file, so with read-ahead it would read the whole state."""
 _QUICK_BYTES: Final = 512 << 20
 """Smaller states are read whole sooner than row by row."""
 
@@ -30,7 +28,7 @@ class ReadAhead:
     def __init__(self, file: Path) -> None:
         self._file = file
         self._lock = Lock()
-        self.opened_at = time.monotonic()
+        self._is_replay = False
         self.member_count = 1
         """So many nodes share the memory, with states of about the same size."""
         self._period = -1
@@ -49,10 +47,14 @@ class ReadAhead:
         with suppress(OSError):
             file = self._file
             state_bytes = self.member_count * _state_bytes(file.parent.parent, file.name, period)
-            is_replay = time.monotonic() < self.opened_at + REPLAY_S
-            is_slow = is_replay and state_bytes > _QUICK_BYTES
+            is_slow = self._is_replay and state_bytes > _QUICK_BYTES
             self._harms = are_small and (is_slow or state_bytes > _cache_bytes(period))
         self._update(0)
+
+    def note_replay(self, *, is_on: bool) -> None:
+        """A replay touches rows all over a cold file, so with read-ahead it would read the whole
+        state. After it, a replica needs a warm cache to keep up with its leader."""
+        self._is_replay, self._period = is_on, -1
 
     @contextmanager
     def sequential(self) -> Generator[None]:

@@ -2,15 +2,21 @@
 
 import errno
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
+from cluster.config.node import Limits
+from cluster.partition.applying import Applying
+from cluster.partition.progress import Progress
+from cluster.state.commands import encode_entry
 from cluster.state.errors import CorruptState
 from cluster.storage.files import SyncFailed
 from cluster.upkeep.checkpointing import EVERY_S, WRITTEN_BYTES_MAX
 from cluster.upkeep.retention import BACKUP_S, SNAPSHOT_S
 from tests.simulation.node import RARE_THINGS, SimData
 from tests.simulation.world import World
+from tests.support.builds import interpreted_only
 from tests.support.memory_files import Crash
 from tests.unit.node.compaction_kit import BOUND, Keeper, run, write
 
@@ -202,3 +208,23 @@ def test_the_log_waits_for_an_absent_node_up_to_half_of_the_state(
     assert len({node.replica.digest() for node in world.nodes.values()}) == 1
     assert world.faults["snapshot installed"] == copies
     assert all(node.wal.bytes_in_use <= 6_000 for node in world.nodes.values())
+
+
+@interpreted_only("it passes a fake for a compiled class")
+def test_a_replay_lasts_until_the_log_of_the_start_is_applied(keeper):
+    partition, log = keeper.node.partitions[0], keeper.node.wal.group(0)
+    partition.group.propose(encode_entry(1, []))
+    told = []
+    hints = SimpleNamespace(note=lambda *_: None, note_replay=lambda is_on: told.append(is_on))
+    partition.replica.progress = Progress(hints)
+    partition.applying = Applying(
+        0,
+        group=partition.group,
+        log=log,
+        replica=partition.replica,
+        clock=keeper.cluster.clock,
+        limits=Limits(),
+    )
+    assert told == [True]
+    keeper.write(16384, 0)
+    assert told == [True, False]

@@ -2,7 +2,6 @@
 
 import mmap
 import os
-import time
 from contextlib import closing
 from pathlib import Path
 
@@ -13,7 +12,7 @@ from cluster.partition.store_pace import Rest, StorePace
 from cluster.primitives.table import new_machine
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import LmdbStore
-from cluster.util.read_ahead import REPLAY_S, memory_bytes
+from cluster.util.read_ahead import memory_bytes
 from flo._util.system import IS_LINUX
 from tests.unit.node.kit import ManualClock
 
@@ -26,17 +25,17 @@ def is_off(store):
 
 
 @pytest.mark.parametrize(
-    ("share", "value_bytes", "age_s", "expected"),
+    ("share", "value_bytes", "is_replay", "expected"),
     [
-        (1, 4000, REPLAY_S, True),
-        (0.5, 4000, REPLAY_S, False),
-        (1, 99_000, 0, False),
-        (0.5, 4000, 0, True),
-        (0, 4000, 0, False),
+        (1, 4000, False, True),
+        (0.5, 4000, False, False),
+        (1, 99_000, True, False),
+        (0.5, 4000, True, True),
+        (0, 4000, True, False),
     ],
 )
 def test_it_depends_on_all_states_and_the_size_of_rows(
-    tmp_path, share, value_bytes, age_s, expected
+    tmp_path, share, value_bytes, is_replay, expected
 ):
     (tmp_path / "other").mkdir()
     with (tmp_path / "other" / "data.mdb").open("wb") as sparse:
@@ -44,7 +43,7 @@ def test_it_depends_on_all_states_and_the_size_of_rows(
     with closing(LmdbStore(tmp_path / "own", boot_id="boot")) as store:
         with store.write() as txn:
             txn.put(Table.KV, b"key", bytes(value_bytes))
-        store.read_ahead.opened_at = time.monotonic() - age_s
+        store.read_ahead.note_replay(is_on=is_replay)
         replica = Replica(store, new_machine(), pace=StorePace(1 << 20, ManualClock(), Rest()))
         with closing(replica), replica.view() as (txn, _):
             for _ in range(20):
