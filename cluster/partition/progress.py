@@ -6,6 +6,8 @@ split over turns, so the node sends its pulses from within it; see `Ticking.keep
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
+from itertools import islice
+from operator import itemgetter
 from typing import Final
 
 from cluster.state.store import ReadTransaction, Table, WriteTransaction
@@ -13,7 +15,9 @@ from cluster.util.read_ahead import ReadAhead
 
 _ROW_BYTES: Final = 4096
 """A row costs a page, besides its value."""
-_STEP_BYTES: Final = 16 * _ROW_BYTES
+_STEP_ROWS: Final = 16
+_STEP_BYTES: Final = _STEP_ROWS * _ROW_BYTES
+_value_of: Final = itemgetter(1)
 
 
 class Progress:
@@ -31,11 +35,20 @@ class Progress:
         self._left -= _ROW_BYTES if value is None else _ROW_BYTES + len(value)
         self._rows += 1
         if self._left <= 0:
-            if self._read_ahead is not None:
-                self._read_ahead.note(self._rows, _STEP_BYTES - self._left)
-            self._rows, self._left = 0, _STEP_BYTES
-            if self.on_step is not None:
-                self.on_step()
+            self._step()
+
+    def count_all(self, rows: list[tuple[bytes, bytes]]) -> None:
+        self._left -= _ROW_BYTES * len(rows) + sum(map(len, map(_value_of, rows)))
+        self._rows += len(rows)
+        if self._left <= 0:
+            self._step()
+
+    def _step(self) -> None:
+        if self._read_ahead is not None:
+            self._read_ahead.note(self._rows, _STEP_BYTES - self._left)
+        self._rows, self._left = 0, _STEP_BYTES
+        if self.on_step is not None:
+            self.on_step()
 
     def note_replay(self, *, is_on: bool) -> None:
         if self._read_ahead is not None:
@@ -86,7 +99,10 @@ class CountedWrites(CountedReads):
         self._writes.insert(table, key, value)
 
     def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        self._writes.put_all(table, self._progress.counted(rows))
+        rest = iter(rows)
+        while some := list(islice(rest, _STEP_ROWS)):
+            self._progress.count_all(some)
+            self._writes.put_all(table, some)
 
     def delete(self, table: Table, key: bytes) -> bool:
         self._progress.count(None)

@@ -7,7 +7,7 @@ so that rows which change often are rarely written to the store.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.state.checksum import seal
 from cluster.state.packing import pack
@@ -26,6 +26,9 @@ _UNSCANNED_MAX: Final = 16_384
 
 _DRAFTED: Final = bytes(768)
 """Stands in for the value of a draft, and has about its size in memory."""
+
+_UNCHANGED: Final = bytes(2)
+"""Stands in for the value of a key that has no change; only its identity counts."""
 
 _TABLES: Final = list(Table)
 _bisect_left: Final = bisect_left
@@ -101,6 +104,12 @@ class _Changes:
         assert value is not None, "the keys in order are of rows that are there"
         return seal(key, pack(self.drafts[key])) if value is _DRAFTED else value
 
+    def values_of(self, keys: list[bytes]) -> list[bytes]:
+        if self.drafts or (self.new and self.old):
+            return [self.value_of(key) for key in keys]
+        rows = self.new or cast("dict[bytes, bytes]", self.old)
+        return [rows[key] for key in keys]
+
     def add_key(self, key: bytes) -> None:
         keys = self._keys_to_update()
         if keys is None:
@@ -153,7 +162,8 @@ class Overlay(WriteTransaction):
         return copy
 
     def get(self, table: Table, key: bytes) -> bytes | None:
-        changes = self._changes_of(table)
+        number: int = table
+        changes = self._tables[number]
         if changes is not None:
             value = changes.new.get(key) if changes.new else None
             if value is not None:
@@ -184,28 +194,33 @@ class Overlay(WriteTransaction):
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
         assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"
-        changes = self._change(table)
-        before = changes.new.get(key) if changes.new else None
-        if before is not None:
+        number: int = table
+        changes = self._tables[number] or self._change(number)
+        old = changes.old
+        if changes.new and key in changes.new:
+            self.nbytes += len(value) - len(changes.new[key])
             changes.new[key] = value
-        else:
-            old = changes.old
-            before, count = old.get(key), len(old)
-            old[key] = value
-            if len(old) > count:
-                self.nbytes += len(key) + _ROW_BYTES
-        if before is None:
+            return
+        before = old.get(key, _UNCHANGED)
+        old[key] = value
+        if before is _UNCHANGED:
+            self.nbytes += len(key) + len(value) + _ROW_BYTES
+        elif before is None:
             self.nbytes += len(value)
-            changes.add_key(key)
         else:
             self.nbytes += len(value) - len(before)
+            return
+        if changes.keys is not None:
+            changes.add_key(key)
 
     def insert(self, table: Table, key: bytes, value: bytes) -> None:
         assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"
-        changes = self._change(table)
+        number: int = table
+        changes = self._tables[number] or self._change(number)
         changes.new[key] = value
         self.nbytes += len(key) + len(value) + _ROW_BYTES
-        changes.add_key(key)
+        if changes.keys is not None:
+            changes.add_key(key)
 
     def draft(self, table: Table, key: bytes, fields: tuple[object, ...]) -> None:
         """Puts a short row of sealed msgpack, which is encoded only when its bytes are needed. The
@@ -288,8 +303,7 @@ class Overlay(WriteTransaction):
                     txn.delete(table, key)
             keys = changes.keys or changes.list_keys()
             if keys:
-                values = [changes.value_of(key) for key in keys]
-                txn.put_all(table, zip(keys, values, strict=True))
+                txn.put_all(table, zip(keys, changes.values_of(keys), strict=True))
 
     def move_to(self, below: ReadTransaction) -> None:
         """Reads from another transaction, which must show the same state."""

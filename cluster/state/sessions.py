@@ -182,7 +182,9 @@ class Sessions:
 
     def admit(self, session_id: int, sequence: int, floor: int) -> Result | None:
         """The answer to a command that must not run (again); None if it must run now."""
-        session = self._find(session_id)
+        session = self._latest
+        if session is None or session.id != session_id:
+            session = self._latest = self._sessions.get(session_id)
         stamp_ms = self._stamp_ms
         if session is None or stamp_ms - session.last_stamp_ms >= SESSION_IDLE_MS:
             return _UNKNOWN
@@ -212,7 +214,9 @@ class Sessions:
 
     def keep(self, session_id: int, sequence: int, result: Result) -> None:
         """Stores the result of a command that `admit` allowed."""
-        session = self._find(session_id)
+        session = self._latest
+        if session is None or session.id != session_id:
+            session = self._sessions.get(session_id)
         assert session is not None, "the command was admitted"
         session.results[sequence] = result
         row = session.ran
@@ -221,7 +225,8 @@ class Sessions:
             self._ran.append(session)
         else:
             row.sequences.append(sequence)
-            row.last = max(row.last, sequence)
+            if sequence > row.last:
+                row.last = sequence
         if len(result) > 2:
             nbytes = _bytes_in(result)
             session.nbytes += nbytes
@@ -283,12 +288,6 @@ class Sessions:
         self._changed.clear()
         self._written_index = max(self._written_index, self._index)
         self.kept_bytes = 0
-
-    def _find(self, session_id: int) -> _Session | None:
-        session = self._latest
-        if session is None or session.id != session_id:
-            session = self._latest = self._sessions.get(session_id)
-        return session
 
     def _note_change(self, session: _Session) -> None:
         if not session.is_changed:

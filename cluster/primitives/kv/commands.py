@@ -16,6 +16,7 @@ from cluster.primitives.kv.databases import account
 from cluster.primitives.kv.kept import STRING
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.layouts import IF_ABSENT, IF_PRESENT
+from cluster.primitives.kv.plain import put_plain
 from flo.wire.counters import COUNTER_BYTES, is_text, number_of
 from flo.wire.status import Reason
 
@@ -60,7 +61,12 @@ def put(context: Context, command: PutCommand) -> Result:
     Without a TTL, the key keeps none."""
     _, _, _, _, namespace, key, value, ttl_ms, flags, cas = command
     full = namespace + b"\x00" + key
-    stored = keyspace.get(context.txn, full)
+    row = keyspace.get_row(context.txn, full)
+    if cas is None and not flags and not ttl_ms:
+        revision = put_plain(context, full, row, value)
+        if revision:
+            return 0, revision
+    stored = None if row is None else keyspace.read_record(context.txn, full, row)
     if stored is not None and stored.head and live(stored, context.stamp_ms) is not None:
         return IS_COLLECTION
     if cas is not None or flags:

@@ -65,8 +65,8 @@ if TYPE_CHECKING:
 _COUNT_BYTES, _ENTRY_BYTES = 4, 20
 """Bytes of an answer beside the values: once, and for each version."""
 
-_SMALL_BYTES: Final = UNIT_BYTES - VERSION_BYTES
-_RING_BYTES: Final = RING * UNIT_BYTES
+SMALL_BYTES: Final = UNIT_BYTES - VERSION_BYTES
+RING_BYTES: Final = RING * UNIT_BYTES
 
 _HISTORY: Final = Table.HISTORY
 
@@ -84,7 +84,7 @@ def keep(context: Context, full: bytes, record: Record) -> Kept | None:
     digest = digest_of(full)
     # Where all versions are small, 64 always fit, and nothing needs to be counted.
     if limit is not None and not (
-        kept is None and len(value) <= _SMALL_BYTES and limit >= _RING_BYTES and bounds.all_counted
+        kept is None and len(value) <= SMALL_BYTES and limit >= RING_BYTES and bounds.all_counted
     ):
         kept = _make_room(context, digest, record, limit, RING - 1)
         if kept is not None:

@@ -44,9 +44,9 @@ _RECORD: Final = Struct("<IQQQQ")
 _BODY: Final = Struct("<QQQQ")  # the same without the checksum
 _CHILD: Final = Struct(">Q")
 _CHILD_ROW: Final = b"child"
-_unpack_record: Final = _RECORD.unpack_from
-_pack_body: Final = _BODY.pack
-_HEADER_BYTES: Final = _RECORD.size
+unpack_record: Final = _RECORD.unpack_from
+pack_body: Final = _BODY.pack
+HEADER_BYTES: Final = _RECORD.size
 
 _KV: Final = Table.KV
 _LONG: Final = Table.LONG
@@ -106,7 +106,12 @@ class Record:
 def get(txn: ReadTransaction, full: bytes) -> Record | None:
     """The record of a full key, even if it has expired. Raises `CorruptState`."""
     row = txn.get(_KV, full) if len(full) < PIECE_BYTES else _get_long(txn, full)
-    return None if row is None else _read(txn, full, row)
+    return None if row is None else read_record(txn, full, row)
+
+
+def get_row(txn: ReadTransaction, full: bytes) -> bytes | None:
+    """The row of a full key, unchecked; `read_record` makes the record."""
+    return txn.get(_KV, full) if len(full) < PIECE_BYTES else _get_long(txn, full)
 
 
 def get_unflushed(txn: ReadTransaction, full: bytes) -> Record | None:
@@ -122,7 +127,7 @@ def put(txn: WriteTransaction, full: bytes, record: Record) -> None:
         writes, value = record.kind << KIND_AT, record.head or value
     if record.counter or record.kept is not None:
         writes, value = add_marks(writes, value, record.kept, counter=record.counter)
-    body = _pack_body(record.version, record.expires_at_ms, record.created_ms, writes) + value
+    body = pack_body(record.version, record.expires_at_ms, record.created_ms, writes) + value
     row = seal(full, body)
     if len(full) < PIECE_BYTES:
         txn.put(_KV, full, row)
@@ -155,10 +160,10 @@ def scan(txn: ReadTransaction, prefix: bytes, after: bytes) -> Iterator[tuple[by
     for full, row in _walk(txn, _KV, b"", b"", start):
         if not full.startswith(prefix):
             return
-        yield full, _read(txn, full, row)
+        yield full, read_record(txn, full, row)
 
 
-def _read(txn: ReadTransaction, full: bytes, row: bytes) -> Record:
+def read_record(txn: ReadTransaction, full: bytes, row: bytes) -> Record:
     record = _decode(full, row)
     database = database_of(full)
     if database:
@@ -167,21 +172,21 @@ def _read(txn: ReadTransaction, full: bytes, row: bytes) -> Record:
 
 
 def _decode(full: bytes, row: bytes) -> Record:
-    if len(row) < _HEADER_BYTES:
+    if len(row) < HEADER_BYTES:
         raise corrupt(_table_of(full), full, f"a record of {len(row)} bytes")
-    header: tuple[int, int, int, int, int] = _unpack_record(row)
+    header: tuple[int, int, int, int, int] = unpack_record(row)
     crc, version, expires_at_ms, created_ms, writes = header
     if crc != crc32(row[4:], crc32(full)):
         raise corrupt(_table_of(full), full, "the checksum does not match")
     if writes <= WRITES_MAX:
-        return Record(version, expires_at_ms, row[_HEADER_BYTES:], created_ms, writes)
+        return Record(version, expires_at_ms, row[HEADER_BYTES:], created_ms, writes)
     kind = writes >> KIND_AT & KIND_MASK
     if kind > STRING:
-        return Record(version, expires_at_ms, b"", created_ms, kind=kind, head=row[_HEADER_BYTES:])
+        return Record(version, expires_at_ms, b"", created_ms, kind=kind, head=row[HEADER_BYTES:])
     if kind:
-        value, counter = row[_HEADER_BYTES:], writes >= COUNTER
+        value, counter = row[HEADER_BYTES:], writes >= COUNTER
         return Record(version, expires_at_ms, value, created_ms, counter=counter, kind=kind)
-    writes, value, kept, counter = take_marks(writes, row[_HEADER_BYTES:])
+    writes, value, kept, counter = take_marks(writes, row[HEADER_BYTES:])
     return Record(version, expires_at_ms, value, created_ms, writes, counter=counter, kept=kept)
 
 

@@ -1,0 +1,63 @@
+"""`put_plain` is only a shortcut: a replica without it has the same results and the same bytes."""
+
+from random import Random
+
+import pytest
+
+from cluster.levels import FIRST, NEWEST
+from cluster.primitives.kv import commands
+from cluster.primitives.kv.plain import put_plain
+from tests.support.builds import interpreted_only
+from tests.unit.state import helpers as kit
+
+KEYS = (b"a", b"b", b"hot", b"hot", b"hot", b"hot", b"{.}k", b"long" * 130)
+NAMESPACES = (kit.NAMESPACE,) * 6 + (b"other", b"redis0")
+SIZES = (0, 8, 100) * 20 + (1007, 1008, 1009, 3000)
+
+
+def random_command(rng, *, has_bounds):
+    key, value = rng.choice(KEYS), rng.randbytes(rng.choice(SIZES))
+    weighted = {
+        kit.put(key, value): 60,
+        kit.put(key, value, ttl_ms=rng.choice((5, 500))): 2,
+        kit.incr(key): 2,
+        kit.expire(key, 20): 1,
+        kit.delete(key): 0.5,
+    }
+    if has_bounds and rng.random() < 0.004:
+        return kit.set_history(rng.choice((0, 4096, 1 << 16, 1 << 20)), rng.choice(NAMESPACES))
+    command = rng.choices(list(weighted), list(weighted.values()))[0]
+    return (*command[:4], rng.choice(NAMESPACES), *command[5:])
+
+
+def run(seed):
+    rng, bench = Random(seed), kit.Bench()
+    rises_at = (0, 0, 40, None)[seed % 4]
+    seen = []
+    for number in range(100):
+        if number == rises_at:
+            bench.rise(NEWEST, founds=seed % 8 < 4)
+        has_bounds = bench.replica.level > FIRST
+        batch = [random_command(rng, has_bounds=has_bounds) for _ in range(rng.randint(1, 6))]
+        bench.replica.listen(listening=number % 3 == 0)
+        seen += [bench.run(*batch, at_ms=3 * number), bench.replica.take_touched()]
+        if number % 10 == 9:
+            seen += [bench.replica.digest(), bench.replica.recent.written.since(0, b"")]
+    return seen
+
+
+@interpreted_only("it replaces a function")
+@pytest.mark.parametrize("seed", range(16))
+def test_the_shortcut_changes_nothing(seed, monkeypatch):
+    taken = []
+
+    def counted(*arguments):
+        taken.append(put_plain(*arguments))
+        return taken[-1]
+
+    monkeypatch.setattr(commands, "put_plain", counted)
+    short = run(seed)
+    assert any(taken)
+    assert not all(taken)
+    monkeypatch.setattr(commands, "put_plain", lambda *_: 0)
+    assert short == run(seed)
