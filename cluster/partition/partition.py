@@ -140,7 +140,7 @@ class Partition:
             # During a leadership transfer the next leader is not known yet.
             nobody = self.broken or self.group.is_leader
             waiter.on_not_leader(0 if nobody else self.group.leader)
-        elif self.disk_full or self.log_too_long:
+        elif self.applying.disk_full or self.log_too_long:
             waiter.on_result((Reason.WRITES_STOPPED if self.disk_full else Reason.SHARD_BUSY,))
         elif command[0] in SINCE and self.refuse_new(self, command):
             TooNew(partial(self.refuse_new, self, command), waiter).confirm(self.read)
@@ -241,7 +241,8 @@ class Partition:
             return
         try:
             self._notice_leadership()
-            self._reads.ask()
+            if self._reads.waiting:
+                self._reads.ask()
             if may_propose and self._needs_entry():
                 self._propose()
             self.group.advance()
@@ -251,11 +252,12 @@ class Partition:
 
     def take_early(self) -> "list[Outgoing]":
         """Messages that depend on nothing in this node's log: they are sent before the sync."""
-        return self.group.take_early() + self.transfer.take()
+        early = self.group.take_early()
+        return early + self.transfer.take() if self.transfer.outgoing else early
 
     def count_durable(self) -> None:
         """Tells the Raft group that the log was synced, so that this node's own copy counts."""
-        if not self.broken:
+        if self.group.is_leader and not self.broken:
             try:
                 self.group.after_sync()
             except BROKEN as error:
@@ -268,11 +270,13 @@ class Partition:
         try:
             more = self._apply()
             self._notice_leadership()
-            more_reads = self._reads.serve(disk_full=self.disk_full)
+            if self._reads.waiting:
+                more_reads = self._reads.serve(disk_full=self.disk_full)
+                more = more or more_reads or self.group.reads_can_start
         except Exception as error:
             self._break_or_raise(error)
             return False
-        return more or more_reads or self._needs_entry() or self.group.reads_can_start
+        return more or self._needs_entry()
 
     @property
     def serves(self) -> bool:
@@ -305,7 +309,7 @@ class Partition:
     @property
     def has_scripts(self) -> bool:
         """Whether proposing would begin with a slice of a round."""
-        return self._rounds.is_due and self._needs_entry()
+        return bool(self._commands.scripted) and self._needs_entry()
 
     def _needs_entry(self) -> bool:
         return not self.is_held and self._proposing.is_needed
@@ -378,8 +382,8 @@ class Partition:
 
     def _notice_leadership(self) -> None:
         """Tells every waiter when this replica's leadership ended or began anew."""
-        self._reads.refuse_lost()
         if self.group.leads_term != self._led_term:
+            self._reads.refuse_lost()
             self._led_term = self.group.leads_term
             self.stamps.follow(self.replica.stamp_ms)
             self._give_up_all()

@@ -36,9 +36,11 @@ class Proposing:
     @property
     def is_needed(self) -> bool:
         """Whether `run` has something to do now."""
-        if self._rounds.is_due:
+        if self._commands.scripted:
             return self._rounds.may_begin or self._applying.disk_full
-        return self._commands.are_queued or self._reads.need_entry or self.time_due
+        if self.time_due or self._commands.are_queued:
+            return True
+        return self._reads.waiting > 0 and self._reads.need_entry
 
     def run(self) -> None:
         commands, rounds = self._commands, self._rounds

@@ -322,7 +322,7 @@ class SnapshotTransfer:
             config=config or TransferConfig(),
         )
         self._receiver = SnapshotReceiver(group, snapshots, on_complete)
-        self._outgoing: list[Outgoing] = []
+        self.outgoing: list[Outgoing] = []
 
     @property
     def needed_from(self) -> int | None:
@@ -362,7 +362,7 @@ class SnapshotTransfer:
         """Handles a SNAPSHOT or SNAPSHOT_REPLY message. Raises MalformedMessageError."""
         try:
             if message[0] == messages.SNAPSHOT:
-                self._outgoing += self._receiver.on_piece(sender, message[2:])
+                self.outgoing += self._receiver.on_piece(sender, message[2:])
             else:
                 self._sender.on_reply(sender, message[2:])
         except OSError as error:
@@ -371,7 +371,7 @@ class SnapshotTransfer:
     def advance(self) -> None:
         """Prepares the messages to send; called in every turn."""
         try:
-            self._outgoing += self._sender.advance()
+            self.outgoing += self._sender.advance()
         except OSError as error:
             self._sender.close()
             self._sender.wants_snapshot = True
@@ -379,7 +379,7 @@ class SnapshotTransfer:
 
     def take(self) -> list[Outgoing]:
         """Messages that depend on nothing in this node's log, so they may leave before the sync."""
-        outgoing, self._outgoing = self._outgoing, []
+        outgoing, self.outgoing = self.outgoing, []
         return outgoing
 
     def received_in_vain(self) -> None:
@@ -395,4 +395,4 @@ class SnapshotTransfer:
         """Ends all transfers in both directions."""
         self._sender.close()
         self._receiver.close()
-        self._outgoing.clear()
+        self.outgoing.clear()

@@ -185,7 +185,9 @@ class Turns:
                 partition.before_sync(may_propose=not is_late)
                 # At once, so that the next partition sees how much data its connections already
                 # have to send.
-                self._queue(partition.take_early(), partition)
+                early = partition.take_early()
+                if early:
+                    self._queue(early, partition)
             self._network.flush()
             self._sync(news)
             self._finish(news)
@@ -200,7 +202,9 @@ class Turns:
     def _finish(self, partitions: "dict[Partition, None]") -> None:
         for partition in partitions:
             partition.count_durable()
-            self._queue(partition.group.take_synced(), partition)
+            synced = partition.group.take_synced()
+            if synced:
+                self._queue(synced, partition)
         self._network.flush()
         again: list[Partition] = []
         until = self._clock.monotonic() + _WORK_S

@@ -79,6 +79,8 @@ class Outbox:
 
     def take_synced(self) -> list[Outgoing]:
         released: list[Outgoing] = []
+        if not self._gated:
+            return released
         durable = self._wal.durable_lsn
         while self._gated and self._gated[0][0] <= durable:
             released.append(self._gated.popleft()[1])

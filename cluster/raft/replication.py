@@ -123,6 +123,11 @@ class Replication:
     def majority_index(self, durable_index: int) -> int:
         """The last entry that the leader and enough followers have synced (row 6)."""
         best = 0 if self._needed else durable_index
+        if self._needed == 1:
+            for follower in self._voters:
+                if follower.acked > best:
+                    best = follower.acked
+            return min(best, durable_index)
         for follower in self._voters:
             index, count = min(follower.acked, durable_index), 0
             for other in self._voters:
@@ -270,6 +275,8 @@ class Replication:
         shared: list[_Batch] = []
         self._sequence += 1
         for follower in self._linked:
+            if not heartbeat and follower.next > self._log.last_index:
+                continue
             peer = follower.node
             last_index = (
                 self._log.last_index if follower.votes else self._learners_end(commit, term)

@@ -117,8 +117,7 @@ class Wal:
         """
         self._buffer.check()
         assert ticket is self._ticket, "this ticket is not the one under way"
-        while not ticket.is_synced:
-            batch = ticket.batches[ticket.written]
+        for batch in ticket.batches[ticket.written :]:
             file, crc = self._write(batch)
             if batch is ticket.batches[-1]:
                 self.written_lsn = ticket.lsn

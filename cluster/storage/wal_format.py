@@ -91,13 +91,10 @@ def unpack_segment_header(segment: bytes) -> SegmentHeader | None:
 
 
 def pack_batch_header(
-    number: int, sequence: int, previous_end: int, previous_crc: int, payload: list[bytes]
+    number: int, sequence: int, previous_end: int, previous_crc: int, payload: bytes
 ) -> tuple[bytes, int]:
-    """Return the header for a payload in pieces, and its `crc`; see `BatchHeader`."""
-    nbytes = payload_crc = 0
-    for piece in payload:
-        nbytes += len(piece)
-        payload_crc = crc32(piece, payload_crc)
+    """Return the header for a payload, and its `crc`; see `BatchHeader`."""
+    nbytes, payload_crc = len(payload), crc32(payload)
     rest = _BATCH_REST.pack(number, sequence, previous_end, nbytes, payload_crc, previous_crc)
     crc = crc32(rest)
     return _BATCH_PREFIX.pack(BATCH_MAGIC, crc) + rest, crc

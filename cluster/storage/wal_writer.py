@@ -30,11 +30,12 @@ class SegmentWriter:
         place.
         """
         file = self._open(batch)
+        payload = b"".join(batch.parts)
         header, crc = pack_batch_header(
-            batch.number, batch.sequence, batch.previous_end, self._previous_crc, batch.parts
+            batch.number, batch.sequence, batch.previous_end, self._previous_crc, payload
         )
         before = pack_segment_header(batch.sequence, batch.number) if batch.opens_segment else b""
-        data = b"".join([before, header, *batch.parts])
+        data = before + header + payload
         file.write_at(batch.offset - len(before), data)
         self._pool.note_batch(len(data))
         return file, crc

@@ -1,4 +1,4 @@
-"""A shortcut for the most frequent command: a put without options, of a short key with small values.
+"""A shortcut for the most frequent command: a put without options, of a key with small values.
 
 It works on the stored row, without a `Record`, and writes the same rows as `commands.store`.
 """

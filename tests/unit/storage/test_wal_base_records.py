@@ -62,7 +62,7 @@ def _log(*segments: list[bytes]) -> Image:
     for sequence, payloads in enumerate(segments, 7):
         data = bytearray(pack_segment_header(sequence, number))
         for payload in payloads:
-            header, crc = pack_batch_header(number, sequence, end, crc, [payload])
+            header, crc = pack_batch_header(number, sequence, end, crc, payload)
             data += header + payload
             end = len(data)
             number += 1

@@ -398,4 +398,4 @@ def test_heads_that_contradict_the_records_before_them_are_refused() -> None:
 def _batch(
     payload: bytes, *, sequence: int, number: int, previous_end: int, previous_crc: int = 0
 ) -> bytes:
-    return pack_batch_header(number, sequence, previous_end, previous_crc, [payload])[0] + payload
+    return pack_batch_header(number, sequence, previous_end, previous_crc, payload)[0] + payload
