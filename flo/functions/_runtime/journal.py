@@ -413,6 +413,18 @@ class Journal:
                 return
         await self._send(ending, (), (), ())
 
+    def settle_reported(self) -> None:
+        """Gives turns without a read if only steps lack one that this task has reported as ended.
+        The log orders those by their numbers. Call it after a report."""
+        if self.early_from is not None:
+            return
+        for entry in self._unsettled.values():
+            if type(entry.step) is not wire.NewStep or entry.step.status == _OPEN:
+                return
+        for entry in self._unsettled.values():
+            self.give_turn(entry)
+        self._unsettled.clear()
+
     async def refresh(self) -> int:
         """Gives turns to what has ended, in the order of the log. Returns the run's `change`."""
         while self.early_from is not None and await self._search_events():

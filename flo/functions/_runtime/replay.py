@@ -535,16 +535,22 @@ class Replay:
             await self.journal.report(GO_ON)
             if self.journal.is_guarded:
                 self._heed_stop()
+            self.journal.settle_reported()
+            self._note_turns()
         if not self._waiting:
             return
         change = await self.journal.refresh()
+        self._note_turns()
+        if self._waiting and not self._ready:
+            self._watch = self._loop.create_task(self.journal.read(None, change, BLOCK_MS))
+            self._watch.add_done_callback(self._watched)
+
+    def _note_turns(self) -> None:
+        """Makes the branches ready whose waits are over."""
         for parked in list(self._waiting):
             if turn := _turn_of(parked.entries, parked.need):
                 self._waiting.remove(parked)
                 heappush(self._ready, (turn, id(parked), parked))
-        if self._waiting and not self._ready:
-            self._watch = self._loop.create_task(self.journal.read(None, change, BLOCK_MS))
-            self._watch.add_done_callback(self._watched)
 
     def _heed_stop(self) -> None:
         """Winds a saga down that was cancelled or has timed out, or asks again later."""

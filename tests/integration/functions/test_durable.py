@@ -7,7 +7,7 @@ import pytest
 
 from flo import App, Context, RequestTimeoutError, StepError, WaitTimeoutError
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.run import RunReport
+from flo.wire.messages.run import RunGet, RunReport
 from tests.integration.functions.kit import error_of, in_state, seen
 from tests.support.waiting import until
 
@@ -200,6 +200,33 @@ async def test_a_task_ends_between_steps(node, client, app, how):
     node.serve(app)
     await run.result()
     assert calls == [0, 1, 2]
+
+
+async def test_a_checkpoint_reads_the_run_only_while_a_wait_is_open(node, client, app, monkeypatch):
+    ask, reads, counts = Gateway.ask, [], []
+
+    def counted(gateway, body, *rest):
+        if isinstance(body, RunGet):
+            reads.append(body)
+        return ask(gateway, body, *rest)
+
+    @app.function
+    async def flow(ctx: Context) -> None:
+        for _ in range(3):
+            before = len(reads)
+            await ctx.checkpoint()
+            counts.append(len(reads) - before)
+        waiting = asyncio.create_task(ctx.receive("never"))
+        await asyncio.sleep(0)
+        await ctx.checkpoint()
+        counts.append(len(reads) - before)
+        waiting.cancel()
+
+    monkeypatch.setattr(Gateway, "ask", counted)
+    node.serve(app)
+    await client.call(flow)
+    assert counts[:3] == [0, 0, 0]
+    assert counts[3] > 0
 
 
 async def test_a_new_version_adds_moves_and_drops_steps(node, client, app, caplog):
