@@ -93,6 +93,7 @@ from flo.wire.messages.kv import (
 )
 from flo.wire.messages.kv_watch import KvDeletePrefix, KvPrefixDeleted, KvTtl, KvTtlLeft, KvWatch
 from flo.wire.status import Ran, Reason
+from flo.wire.tuples import build
 
 _DELETES_AT_ONCE = 512
 
@@ -140,7 +141,7 @@ class KVOperations:
         encoded = encode_key(namespace, key)
         try:
             result = await caller.call(
-                KvGet(namespace, encoded, wait_ms, wait_for_change),
+                build(KvGet, (namespace, encoded, wait_ms, wait_for_change, None, None)),
                 partition=None if stale else caller.partition_of(namespace, encoded),
                 timeout_ms=timeout_ms,
                 wait_ms=wait_ms,
@@ -178,7 +179,7 @@ class KVOperations:
             namespace = self._namespace(options_of(options, PutOptions).namespace)
         encoded = encode_key(namespace, key)
         body = (
-            KvPut(namespace, encoded, value)
+            build(KvPut, (namespace, encoded, value, None, False, False, None, None, None))
             if options is None
             else put_with(namespace, encoded, value, options)
         )

@@ -13,6 +13,7 @@ from flo.wire.messages.kv import KvHistory
 from flo.wire.messages.member import MembersChange
 from flo.wire.messages.queue import QueueDequeue, QueueEnqueue, QueueEnqueueBatch
 from flo.wire.registry import OP_OF_REQUEST
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo._rpc.transport import Channel, Lost
@@ -27,6 +28,8 @@ _DETAILED: Final = frozenset(
     (GroupClaim, GroupInfo, GroupRead, KvGet, KvHistory, KvMget, QueueDequeue)
 )
 """Requests whose answers have fields that earlier clients do not read."""
+_ENQUEUES: Final = frozenset((QueueEnqueue, QueueEnqueueBatch))
+"""Their answers have such fields if they have a deduplication key."""
 _REPEATABLE: Final = frozenset((KeyCreate, KeyRemove, KeyRequire, MembersChange))
 """Requests that change something, and need no session: a second copy changes nothing."""
 
@@ -144,33 +147,32 @@ class Call:
         # Every body that can block has the field. 0 would not block at all.
         waiting = cast(KvGet, self.body)
         left_ms = ceil(self._wait_left_s(remaining_s) * 1000)
+        if 0 < waiting.wait_ms <= left_ms:
+            return waiting
         return waiting._replace(wait_ms=max(1, min(waiting.wait_ms, left_ms)))
 
     def context(self, remaining_s: float) -> CallContext:
         """Session, deadline and consistency, which are sent with each try."""
-        remaining_ms = int(remaining_s * 1000)
-        # The margin is not taken from the blocking time, as its end is a regular answer.
-        own_ms = int((remaining_s - self._wait_left_s(remaining_s)) * 1000)
-        margin_ms = min(own_ms // 10, _ANSWER_MARGIN_MAX_MS)
-        deadline_ms = max(1, remaining_ms - margin_ms)
-        session = self.session
+        own_ms = remaining_ms = int(remaining_s * 1000)
+        if self.wait_s:
+            # The margin is not taken from the blocking time, as its end is a regular answer.
+            own_ms = int((remaining_s - self._wait_left_s(remaining_s)) * 1000)
+        if own_ms >= 10 * _ANSWER_MARGIN_MAX_MS:
+            ms = remaining_ms - _ANSWER_MARGIN_MAX_MS
+        else:
+            ms = max(1, remaining_ms - own_ms // 10)
+        kind, session = type(self.body), self.session
+        detailed = kind in _DETAILED or (kind in _ENQUEUES and _has_dedup_key(self.body))
         if session is None:
-            context = CallContext(None, None, None, self.stale, deadline_ms, self._detailed)
+            context = build(
+                CallContext, (None, None, None, self.stale, ms, detailed, False, False, False)
+            )
             if self.returns or self.expires:
                 return context._replace(returns=self.returns, expires=self.expires)
             return context
         sequence, floor = self.sequence
-        return CallContext(session.session_id, sequence, floor, False, deadline_ms, self._detailed)
-
-    @property
-    def _detailed(self) -> bool:
-        """Whether the answer may say more than earlier clients understand."""
-        body = self.body
-        if isinstance(body, QueueEnqueue):
-            return body.dedup_key is not None
-        if isinstance(body, QueueEnqueueBatch):
-            return any(item.dedup_key is not None for item in body.items)
-        return type(body) in _DETAILED
+        fields = (session.session_id, sequence, floor, False, ms, detailed, False, False, False)
+        return build(CallContext, fields)
 
     def _wait_left_s(self, remaining_s: float) -> float:
         spent_s = self.budget_s - remaining_s
@@ -215,6 +217,12 @@ class Call:
         last = "" if self.channel is None else f" last at {self.channel.endpoint},"
         tries = "1 try" if self.attempts == 1 else f"{self.attempts} tries"
         return f"{where}{tries},{last} within {max(1, round(self.budget_s * 1000))} ms"
+
+
+def _has_dedup_key(body: Body) -> bool:
+    if isinstance(body, QueueEnqueueBatch):
+        return any(item.dedup_key is not None for item in body.items)
+    return isinstance(body, QueueEnqueue) and body.dedup_key is not None
 
 
 def _shown(key: bytes) -> str:

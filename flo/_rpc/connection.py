@@ -39,6 +39,10 @@ UNANSWERED_MAX = 20_000
 UNSENT_BYTES_MAX = 4 << 20
 # What arrives within a second, also over slow networks, and is not too much for a node to read.
 _SENT_SOON_BYTES = 256 << 10
+# After so many requests that each were alone on the connection, the next one is not expected to
+# have others to share a write with.
+ALONE_BEFORE_DIRECT = 8
+_READ_BYTES = 64 << 10
 _CANCEL_MS = 1000
 # A node ends a connection that is silent for 10 s while a request waits that announced pings.
 PING_INTERVAL_S = 5.0
@@ -106,8 +110,13 @@ class TcpConnector:
         return connection
 
 
-class Connection(asyncio.Protocol):
-    """Implements `Channel`. All requests of one pass of the event loop share a write."""
+class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
+    """Implements `Channel`. All requests of one pass of the event loop share a write. Those of a
+    program that makes one call after the other are written directly, which saves a pass.
+
+    uvloop calls `data_received`. asyncio reads into the buffer; without one it allocates 256 KiB
+    for each read, which can take three system calls.
+    """
 
     def __init__(self, endpoint: Endpoint, codec: ClientConnection, on_lost: LostCallback) -> None:
         self._endpoint = endpoint
@@ -133,6 +142,8 @@ class Connection(asyncio.Protocol):
         self._last_sent_s = 0.0
         self._unsent: list[bytes] = []
         self._unsent_bytes = 0
+        self._alone_in_a_row = 0
+        self._buffer: memoryview | None = None
         self._paused = False
         self._writable = asyncio.Event()
         self._writable.set()
@@ -171,7 +182,8 @@ class Connection(asyncio.Protocol):
 
     def send(self, body: Body, context: CallContext) -> asyncio.Future[Reply]:
         reply: asyncio.Future[Reply] = self._loop.create_future()
-        if self._closed.is_set() or self._transport is None:
+        transport, replies = self._transport, self._replies
+        if transport is None:
             reply.set_result(self._lost)
             return reply
         wait_ms: int = getattr(body, "wait_ms", 0)
@@ -181,13 +193,16 @@ class Connection(asyncio.Protocol):
             request_id, frame = self._codec.request(body, context=context)
         except LocalProtocolError as error:
             raise ValidationError(str(error)) from error
-        if not self._replies:
-            self._busy_since_s = self._loop.time()
-        if not wait_ms and len(self._replies) == len(self._waiting):
-            self._owing_since_s = self._loop.time()
-        self._replies[request_id] = reply
-        if not self._unsent:
-            self._loop.call_soon(self._flush)
+        if not replies or (not wait_ms and len(replies) == len(self._waiting)):
+            now = self._loop.time()
+            if not replies:
+                self._busy_since_s = now
+            if not wait_ms:
+                self._owing_since_s = now
+            self._alone_in_a_row += 1
+        else:
+            now, self._alone_in_a_row = 0.0, 0
+        replies[request_id] = reply
         if len(frame) > REQUEST_BYTES_MAX_DEFAULT:
             self._long[request_id] = len(frame)
         if wait_ms:
@@ -196,6 +211,13 @@ class Connection(asyncio.Protocol):
             self._ping_later()
         if type(body) in TAKES:
             self._taking[request_id] = body
+        if not self._unsent:
+            if self._alone_in_a_row > ALONE_BEFORE_DIRECT and not transport.is_closing():
+                self._last_sent_s = now
+                self._sent_since_bytes += len(frame)
+                transport.write(frame)
+                return reply
+            self._loop.call_soon(self._flush)
         self._unsent.append(frame)
         self._unsent_bytes += len(frame)
         return reply
@@ -248,6 +270,14 @@ class Connection(asyncio.Protocol):
         address = transport.get_extra_info("peername")
         if address:  # A socket pair has none.
             self._peer = Endpoint(address[0], address[1])
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        if self._buffer is None:
+            self._buffer = memoryview(bytearray(_READ_BYTES))
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self.data_received(self.get_buffer(nbytes)[:nbytes].tobytes())
 
     def data_received(self, data: bytes) -> None:
         if not self._last_received_s and data.startswith(_TLS_ALERT):

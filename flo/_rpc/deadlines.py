@@ -66,5 +66,7 @@ class Deadlines(Generic[_T]):
             for reply in self._waiting.pop(tick):
                 if not reply.done():
                     reply.set_result(EXPIRED)
+        # Otherwise the timer would run for each tick in which a call was made.
+        self._waiting = {tick: waiting for tick, waiting in self._waiting.items() if waiting}
         if self._waiting:
             self._set_timer(min(self._waiting))

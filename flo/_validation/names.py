@@ -34,6 +34,9 @@ def encode_key(namespace: bytes, key: str | bytes, what: str = "key") -> bytes:
 
     `what` names the argument in errors, as queue names follow the same rules.
     """
+    room = KEY_WITH_NAMESPACE_BYTES_MAX - len(namespace)
+    if type(key) is str and key.isascii() and 0 < len(key) <= room and "\x00" not in key:
+        return key.encode()
     encoded = encode_prefix(namespace, key, what)
     if not encoded:
         raise ValidationError(f"{what} is empty")
@@ -51,7 +54,7 @@ def encode_prefix(namespace: bytes, prefix: str | bytes, what: str = "key") -> b
     if len(encoded) + len(namespace) > KEY_WITH_NAMESPACE_BYTES_MAX:
         most = KEY_WITH_NAMESPACE_BYTES_MAX - len(namespace)
         raise KeyTooLargeError(f"{what} of {len(encoded)} bytes: at most {most} in this namespace")
-    if b"\x00" in encoded:
+    if 0 in encoded:
         raise ValidationError(f"{what} contains a NUL byte")
     return encoded
 

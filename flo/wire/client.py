@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from flo.wire.codec.answers import Call, decode_answer, decode_refusal
 from flo.wire.codec.payload import EMPTY_PAYLOAD, Payload, join_payload, join_table_payload
@@ -15,11 +15,12 @@ from flo.wire.frames import (
     RESPONSE_HEADER,
     TABLE_HASH,
     FrameBuffer,
-    checksum,
+    checksum_at,
     request_frame,
 )
 from flo.wire.registry import OP_OF_REQUEST, V2_TABLE_CODES
 from flo.wire.status import Refusal, Status
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo.wire.codec.op import AnyCodec, Op
@@ -29,6 +30,7 @@ ANSWER_BYTES_MAX_DEFAULT = 64 << 20
 OUTSTANDING_MAX_DEFAULT = 65_536
 
 _PING = 0x000
+_unpack_header: Final = RESPONSE_HEADER.unpack_from
 _NO_MAGIC = "not the Flo protocol: a frame does not begin with its magic"
 
 
@@ -46,8 +48,7 @@ def encode_request(
 
     Raises `LocalProtocolError` for invalid fields, and for what the revision cannot express.
     """
-    codec = _codec(revision, op)
-    return _join_frame(revision, request_id, op, _payload(codec, body, context))
+    return _join_frame(revision, request_id, op, _codec(revision, op).encode_request(body), context)
 
 
 def _codec(revision: int, op: Op) -> AnyCodec:
@@ -57,22 +58,17 @@ def _codec(revision: int, op: Op) -> AnyCodec:
     return codec
 
 
-def _payload(codec: AnyCodec, body: Body, context: CallContext | None) -> Payload:
-    payload = codec.encode_request(body)
-    if context is None:
-        return payload
-    return Payload(payload.namespace, payload.key, payload.value, payload.options, context)
-
-
-def _join_frame(revision: int, request_id: int, op: Op, payload: Payload) -> bytes:
+def _join_frame(
+    revision: int, request_id: int, op: Op, payload: Payload, context: CallContext | None
+) -> bytes:
     if revision == 2:
-        if payload.context is not None:
+        if context is not None or payload.context is not None:
             raise LocalProtocolError(f"v2 cannot carry the context of {op.name}: send it as v1")
         if op.code in V2_TABLE_CODES:
             return request_frame(2, request_id, op.code, join_table_payload(payload))
-    if payload is EMPTY_PAYLOAD and op.code == _PING:
+    if context is None and payload is EMPTY_PAYLOAD and op.code == _PING:
         return request_frame(revision, request_id, op.code, b"")
-    return request_frame(revision, request_id, op.code, join_payload(payload))
+    return request_frame(revision, request_id, op.code, join_payload(payload, context))
 
 
 class ClientConnection:
@@ -127,12 +123,12 @@ class ClientConnection:
             )
         op = OP_OF_REQUEST[type(body)]
         codec = _codec(revision, op)
-        payload = _payload(codec, body, context)
+        payload = codec.encode_request(body)
         request_id = self._next_id
-        frame = _join_frame(revision, request_id, op, payload)
+        frame = _join_frame(revision, request_id, op, payload, context)
         self._next_id = request_id + 1
         extended = context is not None or has_own_tag(payload.options)
-        self._calls[request_id] = Call(revision, codec, body, extended)
+        self._calls[request_id] = build(Call, (revision, codec, body, extended))
         return request_id, frame
 
     def receive(self, data: bytes) -> list[Answer]:
@@ -152,11 +148,10 @@ class ClientConnection:
         return answers
 
     def _walk(self, joined: bytes, answers: list[Answer]) -> None:
-        view = memoryview(joined)
         size = len(joined)
         at = 0
         while size - at >= HEADER_BYTES:
-            header = RESPONSE_HEADER.unpack_from(joined, at)
+            header = _unpack_header(joined, at)
             magic, length, _, crc, _, _, _, _, _ = header
             start = at + HEADER_BYTES
             end = start + length
@@ -169,7 +164,7 @@ class ClientConnection:
             if end > size:
                 self._buffer.keep(joined, at, needed=end - at)
                 return
-            if checksum(view[at:end]) != crc:
+            if checksum_at(joined, at, end) != crc:
                 raise unreadable("the checksum of an answer does not match", "checksum")
             answers.append(self._read(header, joined[start:end]))
             at = end
@@ -199,4 +194,4 @@ class ClientConnection:
             raise unreadable(
                 f"a v{version} answer to the v{call.revision} request {request_id}", "other"
             )
-        return Answer(request_id, decode_answer(call, status, data))
+        return build(Answer, (request_id, decode_answer(call, status, data)))

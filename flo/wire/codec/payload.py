@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
 DEFAULT_NAMESPACE: Final = b"default"
 
-_U16: Final = Struct("<H")
-_U32: Final = Struct("<I")
+_pack_u16: Final = Struct("<H").pack
+_pack_u32: Final = Struct("<I").pack
 
 
 class Payload(NamedTuple):
@@ -93,22 +93,25 @@ def split_table_payload(data: bytes, at: int, end: int) -> Payload:
     )
 
 
-def join_payload(payload: Payload) -> bytes:
-    """Encodes a payload with value and options. Raises `LocalProtocolError`."""
-    namespace, key, value, options, context = payload
-    tail = encode_options(options) if options else b""
-    if context is not None:
-        tail += encode_context(context)
+def join_payload(payload: Payload, context: CallContext | None = None) -> bytes:
+    """Encodes a payload with value and options, and with `context` instead of its own if one is
+    given. Raises `LocalProtocolError`."""
+    namespace, key, value, options, own = payload
+    if context is None:
+        context = own
+    tail = b"" if context is None else encode_context(context)
+    if options:
+        tail = encode_options(options) + tail
     try:
         return b"".join(
             (
-                _U16.pack(len(namespace)),
+                _pack_u16(len(namespace)),
                 namespace,
-                _U16.pack(len(key)),
+                _pack_u16(len(key)),
                 key,
-                _U32.pack(len(value)),
+                _pack_u32(len(value)),
                 value,
-                _U16.pack(len(tail)),
+                _pack_u16(len(tail)),
                 tail,
             )
         )

@@ -81,7 +81,8 @@ _OWN_LAST: Final = 0xEF
 # The options at the end of our client's writes and reads, as one block each: four tags, and the
 # last of them.
 _WRITE_BLOCK: Final = Struct("<HQHQHQHI")
-_READ_BLOCK: Final = Struct("<HI")
+_pack_write: Final = _WRITE_BLOCK.pack
+_pack_read: Final = Struct("<HI").pack
 _WRITE_BYTES: Final = 36
 _READ_BYTES: Final = 6
 _unpack_write: Final = _WRITE_BLOCK.unpack_from
@@ -212,29 +213,18 @@ def read_own_block(data: bytes, at: int, end: int) -> CallContext | None:
 
 def encode_context(context: CallContext) -> bytes:
     """Encodes a context as options, at least one, so that the answer is extended."""
-    session, sequence, floor, stale, deadline_ms, detailed, pings, returns, expires = context
+    session, sequence, floor, stale, ms, detailed, pings, returns, expires = context
     flags = _FLAGS[detailed | pings << 1 | returns << 2 | expires << 3]
-    if not stale and deadline_ms is not None:
-        if session is None and sequence is None and floor is None:
-            return _pack(_READ_BLOCK, _DEADLINE_HEAD, deadline_ms) + flags
-        if session is not None and sequence is not None and floor is not None:
-            heads_and_values = (
-                _SESSION_HEAD,
-                session,
-                _SEQUENCE_HEAD,
-                sequence,
-                _FLOOR_HEAD,
-                floor,
-            )
-            return _pack(_WRITE_BLOCK, *heads_and_values, _DEADLINE_HEAD, deadline_ms) + flags
-    return encode_options(_context_options(context)) + flags
-
-
-def _pack(block: Struct, *values: int) -> bytes:
     try:
-        return block.pack(*values)
+        if not stale and ms is not None:
+            if session is None and sequence is None and floor is None:
+                return _pack_read(_DEADLINE_HEAD, ms) + flags
+            if session is not None and sequence is not None and floor is not None:
+                a, b, c, d = _SESSION_HEAD, _SEQUENCE_HEAD, _FLOOR_HEAD, _DEADLINE_HEAD
+                return _pack_write(a, session, b, sequence, c, floor, d, ms) + flags
     except struct.error as error:
         raise LocalProtocolError(f"a number of the call context does not fit: {error}") from error
+    return encode_options(_context_options(context)) + flags
 
 
 def _context_options(context: CallContext) -> dict[int, bytes]:

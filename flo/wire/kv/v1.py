@@ -5,6 +5,9 @@ In a detailed answer, the version of a counter has its highest bit set.
 
 from __future__ import annotations
 
+from struct import Struct
+from typing import Final
+
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
 from flo.wire.codec.payload import Payload
@@ -41,6 +44,11 @@ from flo.wire.messages.core import (
 )
 from flo.wire.status import Reason
 from flo.wire.tuples import build
+
+_PLAIN_PUT: Final = (None, False, False, None, None, None)
+_PLAIN_GET: Final = (0, False, None, None)
+"""The fields of requests without options, after their names and value."""
+_unpack_version: Final = Struct("<Q").unpack_from
 
 
 def _transaction_options(routing_key: bytes | None, txn: int | None) -> dict[int, bytes]:
@@ -96,6 +104,8 @@ def _decode_put(payload: Payload, value_bytes_max: int) -> KvPut:
 
 
 def _encode_put(put: KvPut) -> Payload:
+    if put[3:] == _PLAIN_PUT:
+        return build(Payload, (put[0], put[1], put[2], tlv.NO_OPTIONS, None))
     options = _transaction_options(put.routing_key, put.txn)
     if put.ttl_ms is not None:
         options[tlv.TTL_SECONDS] = u64(_seconds(put.ttl_ms))
@@ -115,9 +125,9 @@ def _encode_stored(stored: Stored) -> bytes:
 
 
 def _decode_stored(data: bytes, _put: KvPut) -> Stored:
-    if not data:
-        return Stored(None)
-    return Stored(Reader(data).u64() or None)
+    if len(data) == 8:
+        return build(Stored, (_unpack_version(data)[0] or None,))
+    return Stored(Reader(data).u64() or None) if data else Stored(None)
 
 
 def _decode_get(payload: Payload, _value_bytes_max: int) -> KvGet:
@@ -138,6 +148,8 @@ def _decode_get(payload: Payload, _value_bytes_max: int) -> KvGet:
 
 
 def _encode_get(get: KvGet) -> Payload:
+    if get[2:] == _PLAIN_GET:
+        return build(Payload, (get[0], get[1], b"", tlv.NO_OPTIONS, None))
     options = _transaction_options(get.routing_key, get.txn)
     if get.wait_for_change:
         options[tlv.WAIT_FOR_CHANGE_MS] = u32(get.wait_ms)
@@ -156,11 +168,11 @@ def _encode_marked_value(value: Value) -> bytes:
 
 
 def _decode_value(data: bytes, _get: KvGet) -> Value:
-    reader = Reader(data)
-    version = reader.u64()
+    # The reader raises the error for an answer that is too short.
+    version: int = _unpack_version(data)[0] if len(data) >= 8 else Reader(data).u64()
     if version < COUNTER_MARK:
-        return Value(version, reader.rest())
-    return Value(version - COUNTER_MARK, reader.rest(), counter=True)
+        return build(Value, (version, data[8:], False))
+    return Value(version - COUNTER_MARK, data[8:], counter=True)
 
 
 def _decode_delete(payload: Payload, _value_bytes_max: int) -> KvDelete:

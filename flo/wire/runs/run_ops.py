@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from flo.wire.codec.op import NODE, TXN_END, Op, Traits
 from flo.wire.codec.packed import Packed
 from flo.wire.codec.payload import Payload, join_payload, split_payload
+from flo.wire.codec.tlv import NO_OPTIONS
 from flo.wire.errors import LocalProtocolError, refused
 from flo.wire.kv import v1 as kv_v1
 from flo.wire.limits import check_length, check_namespace
@@ -91,11 +92,11 @@ class _InNamespace(Packed):
         if self._has_rules and isinstance(fields[-1], Rules):
             fields[-1] = row_of_rules(fields[-1])
         if not self._later:
-            return Payload(fields[0], b"", pack(fields[1:]))
+            return build(Payload, (fields[0], b"", pack(fields[1:]), NO_OPTIONS, None))
         first = len(fields) - len(self._later)
         later = body[first:]
         key = b"" if later == self._later else pack(later)
-        return Payload(fields[0], key, pack(fields[1:first]))
+        return build(Payload, (fields[0], key, pack(fields[1:first]), NO_OPTIONS, None))
 
     def encode_result(self, result: object) -> bytes:
         if isinstance(result, Functions):

@@ -1,16 +1,33 @@
 """One connection over a transport made by the test: batching, bounds, and how it ends."""
 
 import asyncio
+from random import Random
 
 import pytest
 
-from flo._rpc.connection import PING_INTERVAL_S, UNANSWERED_MAX, UNSENT_BYTES_MAX, Connection
+from flo._rpc.connection import (
+    ALONE_BEFORE_DIRECT,
+    PING_INTERVAL_S,
+    UNANSWERED_MAX,
+    UNSENT_BYTES_MAX,
+    Connection,
+)
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.transport import EXPIRED, Channel, Lost
 from flo.exceptions import InvalidMagicError, UnexpectedEofError, ValidationError
 from flo.wire.client import ClientConnection
 from flo.wire.connection import Rejected, Request, ServerConnection, encode_answer
-from flo.wire.messages.core import Body, CallContext, CancelWait, KvPut, Ping, Pong, Result
+from flo.wire.messages.core import (
+    Body,
+    CallContext,
+    CancelWait,
+    KvGet,
+    KvPut,
+    Ping,
+    Pong,
+    Result,
+    Value,
+)
 from flo.wire.messages.outcomes import Outcome, Settled
 from flo.wire.messages.queue import (
     QueueDequeue,
@@ -90,6 +107,67 @@ async def test_requests_of_one_turn_are_one_write() -> None:
     assert len(setup.transport.writes) == 1
     setup.answer(setup.requests())
     assert [reply.result() for reply in replies] == [Pong()] * 5
+
+
+async def one_after_the_other() -> Setup:
+    setup = Setup()
+    for _ in range(ALONE_BEFORE_DIRECT):
+        setup.connection.send(Ping(), CONTEXT)
+        await asyncio.sleep(0)
+        setup.answer(setup.requests())
+    return setup
+
+
+async def test_calls_one_after_the_other_are_written_directly() -> None:
+    setup = await one_after_the_other()
+    for _ in range(3):
+        reply = setup.connection.send(Ping(), CONTEXT)
+        setup.answer(setup.requests())
+        assert reply.result() == Pong()
+
+
+async def test_a_second_call_at_a_time_ends_the_direct_writes() -> None:
+    setup = await one_after_the_other()
+    for writes in (2, 1, 1):
+        for _ in range(5):
+            setup.connection.send(Ping(), CONTEXT)
+        await asyncio.sleep(0)
+        assert len(setup.transport.writes) == writes
+        requests = setup.requests()
+        ids = [each.request_id for each in requests]
+        assert ids == list(range(ids[0], ids[0] + 5))
+        setup.answer(requests)
+
+
+async def test_a_direct_write_counts_as_sent_data() -> None:
+    setup = await one_after_the_other()
+    setup.connection.send(KvPut(b"n", b"k", bytes(300_000)), CONTEXT)
+    assert setup.transport.writes
+    assert not setup.connection.answers_soon
+
+
+async def test_nothing_is_written_directly_to_a_closed_transport() -> None:
+    setup = await one_after_the_other()
+    setup.connection.close("the test says so")
+    reply = setup.connection.send(Ping(), CONTEXT)
+    setup.connection.connection_lost(None)
+    assert isinstance(await reply, Lost)
+    assert not await setup.bodies()
+
+
+async def test_an_answer_may_be_longer_than_the_read_buffer() -> None:
+    setup = Setup()
+    reply = setup.connection.send(KvGet(b"n", b"k"), CONTEXT)
+    await asyncio.sleep(0)
+    (request,) = setup.requests()
+    value = Value(1, Random(0).randbytes(200_000))
+    rest = encode_answer(1, request.request_id, request.op, value, extended=True)
+    while rest:
+        buffer = setup.connection.get_buffer(-1)
+        part, rest = rest[: len(buffer)], rest[len(buffer) :]
+        buffer[: len(part)] = part
+        setup.connection.buffer_updated(len(part))
+    assert reply.result() == value
 
 
 async def test_answers_may_come_in_any_order() -> None:

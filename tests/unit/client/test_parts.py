@@ -186,6 +186,18 @@ class TestDeadlines:
         loop.advance(4.0)
         assert replies[0].result() is EXPIRED
 
+    async def test_answered_calls_do_not_keep_the_timer_running(self) -> None:
+        loop = FakeLoop()
+        deadlines = Deadlines[None](cast("asyncio.AbstractEventLoop", loop))
+        reply: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
+        for tick in range(100):
+            deadlines.add(reply, loop.now + 1.0 + tick * TICK_S, None).pop(reply)
+        loop.advance(1.0 + 2 * TICK_S)
+        assert deadlines._timer is None
+        deadlines.add(reply, loop.now + 1.0, None)
+        loop.advance(1.0 + 2 * TICK_S)
+        assert reply.result() is EXPIRED
+
     async def test_nothing_expires_after_close(self) -> None:
         loop = FakeLoop()
         deadlines = Deadlines[None](cast("asyncio.AbstractEventLoop", loop))
