@@ -34,6 +34,7 @@ def workflows(**given: Unpack[Given]) -> None:
     steps   a workflow of ten actions, in the workflow's partition
     apart   the same with actions in another partition
     local   ten steps inside one function, each stored before the next
+    start   a run without steps, whose caller waits for its result
     event   an event that starts a run, until that run is completed
 
     The first three count steps; their latency is that of all ten. The other systems are single

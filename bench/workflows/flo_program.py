@@ -75,7 +75,7 @@ async def _call(client: FloClient, given: program.Assignment, name: str) -> None
         run = await client.workflow.start(_WORKFLOW, json.dumps(ticket))
         return str(await client.runs.get(run).result())
 
-    unit = {"event": emit, "local": call}.get(given.workload, run_workflow)
+    unit = {"event": emit, "local": call, "start": call}.get(given.workload, run_workflow)
     if unit is run_workflow:
         await client.workflow.create(_WORKFLOW, definition(name))
     async with tickets_of(tally) as tickets:

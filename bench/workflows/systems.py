@@ -102,6 +102,6 @@ SYSTEMS = {
         ("restate-sdk==1.2.0", "granian==2.8.10", _UVLOOP),
         _restate,
         {"workers": (1, 1)},
-        workloads=("steps", "local", "event"),
+        workloads=("steps", "local", "start", "event"),
     ),
 }
