@@ -754,7 +754,7 @@ class FloClient:
         return link
 
     def _open_caller(self) -> Caller:
-        return self._open_link().caller
+        return (self._origin._link or self._open_link()).caller
 
     def _use_namespace(self, name: str) -> None:
         """Creates the operations with a default namespace."""

@@ -73,6 +73,7 @@ class Caller:
         watch: CallWatch | None = None,
     ) -> None:
         self._router = router
+        self.partition_of = router.partition_of
         self._reporter = reporter
         self._timeout_s = timeout_s(timeout_ms)
         self._retry = retry
@@ -90,10 +91,6 @@ class Caller:
         self.sessions = Sessions(self._open_session)
         self._era = Era()
         self._for_one_node: set[Call] = set()
-
-    def partition_of(self, namespace: bytes, key: bytes) -> int:
-        """The partition of a key."""
-        return self._router.partition_of(namespace, key)
 
     @property
     def partition_count(self) -> int:
@@ -274,7 +271,8 @@ class Caller:
                 )
         call.channel = channel
         remaining_s = call.deadline - self._loop.time()
-        reply = channel.send(call.request(remaining_s), call.context(remaining_s))
+        body = call.request(remaining_s) if call.wait_s else call.body
+        reply = channel.send(body, call.context(remaining_s))
         waiting = self._deadlines.add(reply, call.deadline, call)
         try:
             return await reply

@@ -277,7 +277,8 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         return self._buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        self.data_received(self.get_buffer(nbytes)[:nbytes].tobytes())
+        assert self._buffer is not None, "the data is in the buffer"
+        self.data_received(self._buffer[:nbytes].tobytes())
 
     def data_received(self, data: bytes) -> None:
         if not self._last_received_s and data.startswith(_TLS_ALERT):

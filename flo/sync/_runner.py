@@ -260,7 +260,7 @@ class LoopThread:
         job = Job(work)
         self._post(job)
         try:
-            while not job.done.acquire(timeout=LOOK_UP_S):
+            while not job.done.acquire(True, LOOK_UP_S):
                 continue  # Python handles here the signals that did not interrupt the wait.
         except BaseException:
             # Ctrl-C, or what else a signal handler raises.
@@ -392,9 +392,7 @@ async def _next(items: AsyncGenerator[_T, None]) -> tuple[_T] | None:
 
 
 def _refuse_in_loop(work: Work[object] | None) -> None:
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
+    if asyncio._get_running_loop() is None:  # The public function would raise in each call.
         return
     if work is not None:
         work.close()

@@ -30,6 +30,8 @@ ANSWER_BYTES_MAX_DEFAULT = 64 << 20
 OUTSTANDING_MAX_DEFAULT = 65_536
 
 _PING = 0x000
+_V1_RESULT: Final = (1, int(Status.OK), 0, 0, 0)
+"""The header of most answers, from its version on."""
 _unpack_header: Final = RESPONSE_HEADER.unpack_from
 _NO_MAGIC = "not the Flo protocol: a frame does not begin with its magic"
 
@@ -122,12 +124,16 @@ class ClientConnection:
                 f"{self._calls_max} requests are outstanding: wait for answers first"
             )
         op = OP_OF_REQUEST[type(body)]
-        codec = _codec(revision, op)
-        payload = codec.encode_request(body)
-        request_id = self._next_id
-        frame = _join_frame(revision, request_id, op, payload, context)
+        request_id, codec = self._next_id, op.v1
+        if revision == 1 and context is not None and codec is not None:
+            joined = join_payload(codec.encode_request(body), context)
+            frame, extended = request_frame(1, request_id, op.code, joined), True
+        else:
+            codec = _codec(revision, op)
+            payload = codec.encode_request(body)
+            frame = _join_frame(revision, request_id, op, payload, context)
+            extended = has_own_tag(payload.options)
         self._next_id = request_id + 1
-        extended = context is not None or has_own_tag(payload.options)
         self._calls[request_id] = build(Call, (revision, codec, body, extended))
         return request_id, frame
 
@@ -152,7 +158,7 @@ class ClientConnection:
         at = 0
         while size - at >= HEADER_BYTES:
             header = _unpack_header(joined, at)
-            magic, length, _, crc, _, _, _, _, _ = header
+            magic, length, request_id, crc, _, _, _, _, _ = header
             start = at + HEADER_BYTES
             end = start + length
             if magic != MAGIC:
@@ -166,7 +172,13 @@ class ClientConnection:
                 return
             if checksum_at(joined, at, end) != crc:
                 raise unreadable("the checksum of an answer does not match", "checksum")
-            answers.append(self._read(header, joined[start:end]))
+            call = self._calls.get(request_id)
+            if call is not None and call.revision == 1 and header[4:] == _V1_RESULT:
+                del self._calls[request_id]
+                result = call.codec.decode_result(joined[start:end], call.body)
+                answers.append(build(Answer, (request_id, result)))
+            else:
+                answers.append(self._read(header, joined[start:end]))
             at = end
         if at < size:
             if joined[at : at + 4] != MAGIC_BYTES[: size - at]:
@@ -194,4 +206,4 @@ class ClientConnection:
             raise unreadable(
                 f"a v{version} answer to the v{call.revision} request {request_id}", "other"
             )
-        return build(Answer, (request_id, decode_answer(call, status, data)))
+        return Answer(request_id, decode_answer(call, status, data))

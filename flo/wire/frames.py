@@ -24,6 +24,7 @@ REQUEST_HEADER: Final = Struct("<IIQIHBBQ")
 RESPONSE_HEADER: Final = Struct("<IIQIBBBBQ")
 
 _HEAD: Final = Struct("<IIQ").pack
+_CRC: Final = Struct("<I").pack
 _REQUEST_TAIL: Final = Struct("<HBBQ").pack
 _RESPONSE_TAIL: Final = Struct("<BBHQ").pack
 
@@ -65,14 +66,14 @@ def response_frame(revision: int, request_id: int, status: Status, data: bytes) 
 
 def _frame(request_id: int, tail: bytes, payload: bytes) -> bytes:
     """`tail` is the part of the header that follows the checksum."""
-    if len(payload) > 0xFFFF_FFFF:
-        raise LocalProtocolError(f"{len(payload)} bytes do not fit a frame: it ends at 4 GiB")
-    head = _HEAD(MAGIC, len(payload), request_id)
-    if len(payload) > _COPIED_BYTES_MAX:
-        crc = crc32(payload, crc32(head + tail))
-    else:
-        crc = crc32(head + tail + payload)
-    return head + crc.to_bytes(4, "little") + tail + payload
+    size = len(payload)
+    if size <= _COPIED_BYTES_MAX:
+        head, rest = _HEAD(MAGIC, size, request_id), tail + payload
+        return head + _CRC(crc32(head + rest)) + rest
+    if size > 0xFFFF_FFFF:
+        raise LocalProtocolError(f"{size} bytes do not fit a frame: it ends at 4 GiB")
+    head = _HEAD(MAGIC, size, request_id)
+    return head + _CRC(crc32(payload, crc32(head + tail))) + tail + payload
 
 
 class FrameBuffer:

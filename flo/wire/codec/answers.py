@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from flo.wire.messages.core import Body, Result
 
 _REASON_RAN: Final = Struct("<HB")
-_OK: Final = int(Status.OK)
 _INVOKE: Final = 0x301
 """Of this operation, official clients show the message of "not found"."""
 
@@ -112,7 +111,7 @@ class Call(NamedTuple):
 
 def decode_answer(call: Call, status: int, data: bytes) -> Result | Refusal:
     """Decodes an answer. Raises `ProtocolError` if it is malformed."""
-    if status == _OK:
+    if status == Status.OK:
         return call.codec.decode_result(data, call.body)
     refusal = decode_refusal(call.revision, status, data, extended=call.extended)
     if call.codec.missing is not None and refusal.reason is Reason.NOT_FOUND:

@@ -100,7 +100,7 @@ def join_payload(payload: Payload, context: CallContext | None = None) -> bytes:
     if context is None:
         context = own
     tail = b"" if context is None else encode_context(context)
-    if options:
+    if options is not NO_OPTIONS:
         tail = encode_options(options) + tail
     try:
         return b"".join(

@@ -214,7 +214,9 @@ def read_own_block(data: bytes, at: int, end: int) -> CallContext | None:
 def encode_context(context: CallContext) -> bytes:
     """Encodes a context as options, at least one, so that the answer is extended."""
     session, sequence, floor, stale, ms, detailed, pings, returns, expires = context
-    flags = _FLAGS[detailed | pings << 1 | returns << 2 | expires << 3]
+    flags = b""
+    if detailed or pings or returns or expires:
+        flags = _FLAGS[detailed | pings << 1 | returns << 2 | expires << 3]
     try:
         if not stale and ms is not None:
             if session is None and sequence is None and floor is None:
