@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.runs.functions import ENGINE_TOPIC, function_key
 from cluster.primitives.runs.layouts import ANSWER, ORIGIN_CHILD, ORIGIN_START, START_CHILD
-from flo.wire.messages.engine_terms import WORKFLOW
+from flo.wire.messages.engine_terms import MARK, WORKFLOW
 from flo.wire.messages.run_ids import is_near_engine
 from flo.wire.run_terms import Next
 from flo.wire.runs.run_ops import START
@@ -37,6 +37,10 @@ def of_delivery(command: Fields) -> Topics:
     return _of_posts(command[6])
 
 
+def of_system_commit(command: Fields) -> Topics:
+    return _of_posts(command[7])
+
+
 def _of_posts(posts: list[Fields] | tuple[Fields, ...]) -> Topics:
     topics: list[bytes] = []
     for post in posts:
@@ -53,5 +57,9 @@ def _of_start(fields: Fields, first: int) -> Topics:
     function: bytes = fields[first + 2]
     if function.startswith(WORKFLOW):
         return _FOR_ENGINE
-    is_held_back = fields[first + 4] or fields[first + 6]  # by a delay, or by labels
-    return () if is_held_back else (function_key(fields[first], function),)
+    if fields[first + 4]:  # A delay holds it back, and so may a label that is no mark.
+        return ()
+    for label in fields[first + 6]:
+        if not label.startswith(MARK):
+            return ()
+    return (function_key(fields[first], function),)

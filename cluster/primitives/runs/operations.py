@@ -298,6 +298,7 @@ _OF_ENGINE = (
         arguments=_system_arguments,
         early=_refuse_system,
         needs=_level_of_engine_posts,
+        announces=forecasts.of_system_commit,
         rows_at=5,
         lists_at=(6, 7),
     ),

@@ -3,6 +3,8 @@
 import pytest
 
 from flo.wire.messages import run as wire
+from flo.wire.messages.engine import SystemCommit
+from flo.wire.messages.engine_terms import AFTER_MARK, mark
 from flo.wire.run_terms import Define, Next, Order, RunState, StepStatus, Suspects
 from flo.wire.status import Reason
 from tests.unit.node.run_kit import NS, call, done, sleep
@@ -51,6 +53,19 @@ def test_an_idle_take_writes_no_entry_and_any_of_its_functions_wakes_it(runs):
         index = runs.partition(1).replica.applied_index
         assert runs.start(name) == waiting.answer.tasks[0].run
         assert runs.partition(1).replica.applied_index == index + 1
+
+
+def test_the_start_of_an_event_shares_its_entry_with_a_waiting_take(runs):
+    runs.held()  # This opens the session.
+    waiting = runs.cluster.start(runs.taking(wait_ms=5000))
+    start = runs.starting(labels=(mark(AFTER_MARK, "0"),))
+    refused = SystemCommit(NS, 1, (wire.Expected(b"cursor", 7),), posts=(start,))
+    assert runs.ask(refused).reason == Reason.CAS_MISMATCH
+    assert not waiting.given
+    index = runs.partition(1).replica.applied_index
+    runs.ask(SystemCommit(NS, 1, posts=(start,)))
+    assert waiting.answer.tasks[0].run == start.run
+    assert runs.partition(1).replica.applied_index == index + 1
 
 
 def test_a_lease_ends_in_two_steps(runs):
