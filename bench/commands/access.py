@@ -12,7 +12,7 @@ from bench.commands.options import (
     window_of,
     window_options,
 )
-from bench.commands.peers import complain
+from bench.commands.peers import complain, turn_options
 from bench.load.window import Window
 from bench.scenarios.access import check_costs, systems
 from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
@@ -24,6 +24,7 @@ _OUTSTANDING = 64
 @measurement("access", "--repetitions 1")
 @value_bytes_option
 @partial(window_options, default=Window(seconds=4.0, warmup_s=0.5))
+@turn_options
 @place_options
 def access(
     *,
@@ -32,15 +33,19 @@ def access(
     count: int | None,
     warmup: float,
     repetitions: int,
+    turn: float,
+    retries: int | None,
     directory: Path | None,
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Measure the checks of a key, and puts with and without TLS between nodes. About 2 minutes."""
+    """Measure the checks of a key, and puts with and without TLS between nodes. About a minute."""
     window = window_of(seconds, count, warmup)
     cases = (Case("put", _OUTSTANDING),)
-    plan = BesidePlan(systems(setting), cases, value_bytes, repetitions, window, directory)
+    plan = BesidePlan(
+        systems(setting), cases, value_bytes, repetitions, window, directory, turn, retries
+    )
     with told_in_a_sentence():
         for name, nanoseconds in check_costs(_CALLS).items():
             print(f"{name:<28}{nanoseconds:>7.0f} ns", flush=True)
-        keep(json, run_beside(plan, complain))
+        run_beside(plan, complain, partial(keep, json))

@@ -10,6 +10,7 @@ from bench.commands.options import picture_option
 from bench.scaling.picture import draw_points
 from bench.scenarios.compare import comparison, differences, rows_of
 from bench.scenarios.plot import draw
+from bench.scenarios.plot_ratios import draw_ratios
 from bench.scenarios.plot_rows import draw_rows
 from bench.scenarios.results import ResultsError, load
 
@@ -46,14 +47,21 @@ def compare(first: Path, second: Path) -> None:
 @measurement("plot", "old.json new.json --out both.svg", json_shape=_READ)
 @click.argument("files", nargs=-1, required=True, type=_RESULTS, metavar="FILE...")
 @picture_option("--out", "Where to draw: a name that ends in .svg or .png.", required=True)
-def plot(files: tuple[Path, ...], out: Path) -> None:
+@click.option(
+    "--ratios",
+    is_flag=True,
+    help="Draw the ratios of `peers` and `redis` instead, each with its median and range.",
+)
+def plot(files: tuple[Path, ...], out: Path, *, ratios: bool) -> None:
     """Draw what --json wrote.
 
     Files of `run` and `peers` together, or one of `endurance` or `scaling`.
     """
     try:
         loaded = [(path, load(path)) for path in files]
-        if len(loaded) == 1 and loaded[0][1]["header"]["command"] == "endurance":
+        if ratios:
+            draw_ratios([(path.stem, rows_of(results, path)) for path, results in loaded], out)
+        elif len(loaded) == 1 and loaded[0][1]["header"]["command"] == "endurance":
             draw(cast("list[Second]", loaded[0][1]["rows"]), out)
         elif len(loaded) == 1 and loaded[0][1]["header"]["command"] == "scaling":
             draw_points(cast("list[Point]", loaded[0][1]["rows"]), out)

@@ -17,10 +17,11 @@ from bench.commands.options import (
     window_of,
     window_options,
 )
-from bench.commands.peers import complain
+from bench.commands.peers import complain, turn_options
 from bench.load.window import Window
+from bench.scenarios.flo_peer import flo
 from bench.scenarios.http_load import OPERATIONS, over_http
-from bench.scenarios.peer_comparison import BesidePlan, Case, flo, run_beside
+from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
 
 _CONNECTIONS_MAX = 768
 """What three nodes take from one address."""
@@ -36,6 +37,7 @@ _CONNECTIONS_MAX = 768
 )
 @value_bytes_option
 @partial(window_options, default=Window(seconds=2.0, warmup_s=0.25))
+@turn_options
 @place_options
 def http(
     *,
@@ -45,18 +47,20 @@ def http(
     count: int | None,
     warmup: float,
     repetitions: int,
+    turn: float,
+    retries: int | None,
     directory: Path | None,
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Measure puts and gets over HTTP, beside Flo's own protocol. About 4 minutes."""
+    """Measure puts and gets over HTTP, beside Flo's own protocol. About 2 minutes."""
     systems = (
-        over_http(setting),
+        over_http(setting, seconds),
         flo(3, 8, setting, "spread"),
         replace(flo(3, 8, setting), name="flo-leaders"),
     )
     cases = tuple(Case(*each) for each in product(OPERATIONS, outstanding))
     window = window_of(seconds, count, warmup)
-    plan = BesidePlan(systems, cases, value_bytes, repetitions, window, directory)
+    plan = BesidePlan(systems, cases, value_bytes, repetitions, window, directory, turn, retries)
     with told_in_a_sentence():
-        keep(json, run_beside(plan, complain))
+        run_beside(plan, complain, partial(keep, json))

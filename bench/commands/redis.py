@@ -18,7 +18,7 @@ from bench.commands.options import (
     window_of,
     window_options,
 )
-from bench.commands.peers import complain, is_installed
+from bench.commands.peers import complain, is_installed, turn_options
 from bench.load.window import Window
 from bench.resp.cross_check import cross_check
 from bench.resp.load import OPERATIONS, PIPELINE
@@ -53,6 +53,7 @@ _CONNECTIONS_MAX = 1_000
 )
 @value_bytes_option
 @partial(window_options, default=Window(seconds=1.25, warmup_s=0.25))
+@turn_options
 @place_options
 def redis(
     *,
@@ -64,6 +65,8 @@ def redis(
     count: int | None,
     warmup: float,
     repetitions: int,
+    turn: float,
+    retries: int | None,
     directory: Path | None,
     setting: tuple[str, ...],
     json: Path | None,
@@ -71,7 +74,8 @@ def redis(
     """Measure Redis commands on Flo and on Redis.
 
     Three nodes of Flo, one Redis that syncs every write, and a Redis with a replica and WAIT 1 take
-    turns. Each outstanding command has its own connection, except in pipelines. About 10 minutes.
+    turns, as in `peers`. Each outstanding command has its own connection, except in pipelines.
+    About 8 minutes.
     """
     cases = tuple(
         Case(operation, number)
@@ -83,9 +87,9 @@ def redis(
     wanted = [each for name, each in all_systems(setting).items() if name in ("flo", *systems)]
     present = tuple(filter(is_installed, wanted))
     window = window_of(seconds, count, warmup)
-    plan = BesidePlan(present, cases, value_bytes, repetitions, window, directory)
+    plan = BesidePlan(present, cases, value_bytes, repetitions, window, directory, turn, retries)
     with told_in_a_sentence():
-        rows = run_beside(plan, complain)
+        rows = run_beside(plan, complain, partial(keep, json))
         try:
             if not shutil.which("redis-benchmark"):
                 complain("left out: redis-benchmark (Debian: apt-get install redis-tools)")

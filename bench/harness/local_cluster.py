@@ -176,6 +176,10 @@ class LocalCluster:
             for node, port in self.client_ports.items()
         }
 
+    def pids(self) -> list[int]:
+        """The process ids of the nodes."""
+        return [process.pid for process in self.processes.values()]
+
     def cpu_seconds(self) -> float:
         """CPU time of all nodes so far, user and system."""
         return sum(self.cpu_seconds_by_node().values())

@@ -115,7 +115,7 @@ class Servers:
 
     def end(self) -> None:
         """Kills all processes and their children; their data is not needed any more."""
-        family = list(_family([process.pid for process in self._running.values()]))
+        family = list(_family(self.pids()))
         for process in self._running.values():
             process.kill()
             process.wait()
@@ -123,18 +123,44 @@ class Servers:
         deadline = time.monotonic() + _END_S
         while left := [each for each in family if _lives(each)]:
             for each in left:
-                _kill(each.pid)
+                _send(each.pid, signal.SIGKILL)
             if time.monotonic() > deadline:
                 raise TimeoutError(f"processes do not end: {[each.pid for each in left]}")
             time.sleep(0.01)
 
+    def pids(self) -> list[int]:
+        """The ids of the processes that `start` has started."""
+        return [process.pid for process in self._running.values()]
+
     def cpu_seconds(self) -> float:
         """User and system CPU time of all processes and their children so far."""
-        family = _family([process.pid for process in self._running.values()])
-        return sum(process.cpu_ticks for process in family) / _CLOCK_TICKS
+        return sum(process.cpu_ticks for process in _family(self.pids())) / _CLOCK_TICKS
 
     def _log(self, label: str) -> Path:
         return self.directory / f"{label}.log"
+
+
+class Family:
+    """Some processes with the descendants that they have now. No method searches /proc again."""
+
+    def __init__(self, roots: list[int]) -> None:
+        self._members = list(_family(roots))
+
+    def suspend(self) -> None:
+        self._send(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        self._send(signal.SIGCONT)
+
+    def cpu_seconds(self) -> float:
+        """User and system CPU time so far. It also forgets the members that have ended."""
+        seen = [(each, _look(each.pid)) for each in self._members]
+        self._members = [now for each, now in seen if now and now.started == each.started]
+        return sum(process.cpu_ticks for process in self._members) / _CLOCK_TICKS
+
+    def _send(self, number: signal.Signals) -> None:
+        for process in self._members:
+            _send(process.pid, number)
 
 
 def children_of(parents: list[int]) -> dict[int, float]:
@@ -177,9 +203,9 @@ def _lives(process: _Process) -> bool:
     return now is not None and now.started == process.started and not now.zombie
 
 
-def _kill(pid: int) -> None:
+def _send(pid: int, number: signal.Signals) -> None:
     try:
-        os.kill(pid, signal.SIGKILL)
+        os.kill(pid, number)
     except ProcessLookupError:
         return
 

@@ -13,6 +13,34 @@ Clients = Literal["leaders", "spread", "follower"]
 """Whether requests go to the leader of their partition, to all nodes equally, or to a follower."""
 
 
+class Ratio(TypedDict):
+    """One of our figures divided by that of another system."""
+
+    median: float
+    lowest: float
+    highest: float
+    reps: list[float]
+    """In each repetition."""
+
+
+class Paired(TypedDict):
+    """The ratios of a row. One is None if a figure was 0 in some repetition."""
+
+    ours: str
+    """The system whose figures are divided."""
+    ops_s: Ratio | None
+    p50_ms: Ratio | None
+    p99_ms: Ratio | None
+    server_cpu: Ratio | None
+    """For each operation."""
+    rounds: int
+    """How many turns of each system count."""
+    repeated: int
+    """Further rounds, which were discarded because CPU was stolen."""
+    disturbed: int
+    """Rounds with stolen CPU that count, as no retry was left."""
+
+
 class Row(TypedDict):
     """Medians over the repetitions, for successful operations."""
 
@@ -43,6 +71,8 @@ class Row(TypedDict):
     """For each repetition, the number of operations that ended in each full second."""
     redis_benchmark_ops_s: NotRequired[float]
     """What that program reached with the same commands."""
+    paired: NotRequired[Paired]
+    """In the row of a system that took turns with ours."""
 
 
 def row(

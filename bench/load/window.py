@@ -50,6 +50,10 @@ class Window:
     seconds: float = 4.0
     warmup_s: float = 1.0
     count: int | None = None
+    hand_over: Callable[[Sample, Callable[[float], Awaitable[None]]], Awaitable[Sample]] | None = (
+        None
+    )
+    """Measures in place of `measure`, with its `sample` and `pause`."""
 
     def left_s(self, elapsed_s: float, answered: int) -> float:
         """How long to wait before the next check; 0 or less at the end."""
@@ -83,6 +87,8 @@ async def measure(
     Returns the results of the window. `cpu_seconds` returns the CPU time of the servers so far;
     `pause` waits, and raises if the load has failed.
     """
+    if window.hand_over is not None:
+        return await window.hand_over(sample, pause)
     await pause(window.warmup_s)
     sample.latencies.clear()
     sample.errors = 0

@@ -133,10 +133,10 @@ class Workbench:
         if target.operation in self._operations:
             for _ in range(self._tries - 1):
                 try:
-                    return await self._talk(target, window)
+                    return await self.sample_from(target, window, self._stock)
                 except RanDryError:
                     self._stock *= _STOCK_GROWTH
-            return await self._talk(target, window)
+            return await self.sample_from(target, window, self._stock)
         workload = await self._prepared(target.operation)
         return await run_load(
             self._cluster.addresses,
@@ -155,13 +155,14 @@ class Workbench:
             cluster.addresses, leaders, self._value, spread, cluster.space, cluster.entrance
         )
 
-    async def _talk(self, target: Target, window: Window) -> Sample:
+    async def sample_from(self, target: Target, window: Window, stock: int) -> Sample:
+        """As `sample`, for an operation of several requests, with data for so many of them."""
         operation = self._operations[target.operation]
         return await run_dialogues(
             await self._stage(spread=target.clients == "spread"),
             operation,
             outstanding=target.outstanding,
-            stock=self._stock * min(operation.size, 4),
+            stock=stock * min(operation.size, 4),
             window=window,
             cpu_seconds=self._cluster.cpu_seconds,
         )

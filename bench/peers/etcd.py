@@ -1,4 +1,4 @@
-"""etcd: three members with default settings."""
+"""etcd: three members with TLS between them, and default settings."""
 
 import http.client
 import json
@@ -14,6 +14,7 @@ from bench.harness.local_cluster import free_ports
 from bench.harness.servers import Servers, StartError
 from bench.load.window import Sample
 from bench.peers.call_link import CallLink, Method
+from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import connect, drive, forever, send_all
 from bench.peers.http2 import message
 from bench.peers.peer import Load, Peer, version_of
@@ -46,9 +47,11 @@ class EtcdCluster:
     def __init__(self, servers: Servers) -> None:
         self.version = version_of("etcd", "--version")
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
+        self.pids = servers.pids
+        self._certificate, self._key = write_certificate(servers.directory)
         self._servers = servers
         ports = free_ports(2 * _MEMBERS)
-        self._ports, self._peer_ports = ports[:_MEMBERS], ports[_MEMBERS:]
+        self._ports, self.member_ports = ports[:_MEMBERS], ports[_MEMBERS:]
         self._loaded_bytes: int | None = None
         self._written = False
         self._start()
@@ -105,7 +108,7 @@ class EtcdCluster:
         self._written = False
 
     def _start(self) -> None:
-        members = [f"http://127.0.0.1:{port}" for port in self._peer_ports]
+        members = [f"https://127.0.0.1:{port}" for port in self.member_ports]
         cluster = ",".join(f"n{number}={url}" for number, url in enumerate(members))
         for number, port in enumerate(self._ports):
             client = f"http://127.0.0.1:{port}"
@@ -116,6 +119,8 @@ class EtcdCluster:
                 *("--listen-client-urls", client, "--advertise-client-urls", client),
                 *("--listen-peer-urls", members[number]),
                 *("--initial-advertise-peer-urls", members[number]),
+                *("--peer-cert-file", str(self._certificate), "--peer-key-file", str(self._key)),
+                *("--peer-trusted-ca-file", str(self._certificate)),
                 *("--initial-cluster", cluster, "--log-level", "error"),
                 *("--quota-backend-bytes", str(_QUOTA_BYTES)),
             )
@@ -158,7 +163,7 @@ def _start(parent_dir: Path | None) -> Generator[EtcdCluster]:
 
 ETCD = Peer(
     "etcd",
-    "three members; a write is synced on two of them",
+    "three members with TLS between them; a write is synced on two of them",
     {
         "put": "Put",
         "get": "Range of one key, linearizable, after a restart",

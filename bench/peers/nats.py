@@ -15,6 +15,7 @@ from bench.harness.local_cluster import free_ports
 from bench.harness.servers import Servers, StartError
 from bench.load.takes import batch_sizes
 from bench.load.window import Sample
+from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import Link, close, connect, drive, forever, send_all
 from bench.peers.nats_links import ControlLink, GroupLink, Request, RequestReplyLink, SinglesLink
 from bench.peers.nats_text import publication
@@ -64,19 +65,25 @@ class NatsCluster:
     def __init__(self, servers: Servers, program: str) -> None:
         self.version = version_of(program, "-v")
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
+        self.pids = servers.pids
         self._stock = Stock(_RATE_MAX)
         self._prepared = False
         self._loaded_bytes: int | None = None
         ports = free_ports(2 * _NODES)
-        self._ports = ports[:_NODES]
-        routes = ", ".join(f'"nats://127.0.0.1:{port}"' for port in ports[_NODES:])
-        for number, (port, route) in enumerate(zip(self._ports, ports[_NODES:], strict=True)):
+        self._ports, self.member_ports = ports[:_NODES], ports[_NODES:]
+        routes = ", ".join(f'"nats://127.0.0.1:{port}"' for port in self.member_ports)
+        certificate, key = write_certificate(servers.directory)
+        tls = f'tls {{ cert_file: "{certificate}", key_file: "{key}", ca_file: "{certificate}"'
+        # The default of two seconds is too short for a handshake on a busy machine.
+        tls += ", timeout: 30 }"
+        for number, (port, route) in enumerate(zip(self._ports, self.member_ports, strict=True)):
             config = servers.directory / f"n{number}.conf"
             config.write_text(
                 f'server_name: n{number}\nlisten: "127.0.0.1:{port}"\n'
                 f'jetstream {{ store_dir: "{servers.directory}/n{number}"'
                 ", sync_interval: always }\n"
-                f'cluster {{ name: bench, listen: "127.0.0.1:{route}", routes: [{routes}] }}\n'
+                f'cluster {{ name: bench, listen: "127.0.0.1:{route}", routes: [{routes}]'
+                f", {tls} }}\n"
             )
             servers.start(f"n{number}", program, "-c", str(config))
         for number, port in enumerate(self._ports):
@@ -222,7 +229,7 @@ def _start(parent_dir: Path | None) -> Generator[NatsCluster]:
 
 NATS = Peer(
     "nats",
-    "JetStream, three nodes, sync_interval always; a write is synced on two of them",
+    "JetStream, three nodes with TLS between them, sync_interval always; a write is synced on two",
     {
         "put": "key-value put: publish, and its PubAck",
         "get": "key-value get: direct get, which any replica may answer, so not linearizable",

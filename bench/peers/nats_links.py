@@ -21,6 +21,9 @@ _CONNECT = json.dumps(
 ).encode()
 _OK, _NOT_FOUND, _TIMED_OUT = 200, 404, 408
 _PULL_NS = 2_000_000_000
+_NONE_PENDING = b".0"
+"""A record's reply subject ends with the number of records after it. After the last one a pull
+would wait, and look like a slow server."""
 
 
 class NatsLink(Link):
@@ -117,6 +120,8 @@ class GroupLink(NatsLink):
         now = time.perf_counter()
         acks: list[bytes] = []
         for message in messages:
+            if message.reply.endswith(_NONE_PENDING):
+                raise RanDryError
             if message.reply:
                 self._acknowledged += 1
                 acks.append(
@@ -155,6 +160,8 @@ class SinglesLink(NatsLink):
         now = time.perf_counter()
         acks: list[bytes] = []
         for message in messages:
+            if message.reply.endswith(_NONE_PENDING):
+                raise RanDryError
             if message.reply:
                 acks.append(b"PUB %s %s1 4\r\n+ACK\r\n" % (message.reply, self.inbox))
             elif not self.number_of(message):

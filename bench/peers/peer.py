@@ -15,7 +15,7 @@ from bench.load.window import Sample, Window
 
 KEYS = 100_000
 _KEYS_BYTES_MAX = 256 << 20
-_RATE_OF_ONE = 4_000
+_RATE_OF_ONE, _RATE_LEAST = 4_000, 1_000
 _BYTES_PER_SECOND_MAX = 200 << 20
 _ROOM = 1.5
 _TRIES = 5
@@ -58,6 +58,10 @@ class PeerCluster(Protocol):
 
     def cpu_seconds(self) -> float:
         """CPU time of all servers so far."""
+        ...
+
+    def pids(self) -> list[int]:
+        """The process ids of the servers, without those of their children."""
         ...
 
 
@@ -103,7 +107,7 @@ class Stock:
         return self._learn(key, await once(stock))
 
     def _learn(self, key: tuple[str, int, int], sample: Sample) -> Sample:
-        self._rates[key] = max(_RATE_OF_ONE, _ROOM * sample.per_second)
+        self._rates[key] = max(_RATE_LEAST, _ROOM * sample.per_second)
         return sample
 
     def _guess(self, load: Load) -> float:

@@ -20,6 +20,7 @@ from bench.peers.amqp_links import (
     ConsumeLink,
     Deliveries,
 )
+from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import close, connect, drive, send_all
 from bench.peers.peer import Load, Peer, Stock
 
@@ -53,15 +54,18 @@ class RabbitCluster:
 
     def __init__(self, servers: Servers) -> None:
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
+        self.pids = servers.pids
         self._servers = servers
         self._stock = Stock(_RATE_MAX)
         self._declared = False
         ports = free_ports(2 * _NODES + 1)
-        self._ports, self._node_ports, epmd = ports[:_NODES], ports[_NODES:-1], ports[-1]
+        self._ports, self.member_ports, epmd = ports[:_NODES], ports[_NODES:-1], ports[-1]
         cookie = servers.directory / ".erlang.cookie"
         cookie.write_text(_COOKIE)
         cookie.chmod(0o400)
+        self._tls = _tls_arguments(servers.directory)
         self._environment = [
+            f"RABBITMQ_CTL_ERL_ARGS={self._tls}",
             f"HOME={servers.directory}",
             f"ERL_EPMD_PORT={epmd}",
             "ERL_EPMD_ADDRESS=127.0.0.1",
@@ -123,8 +127,9 @@ class RabbitCluster:
             f"RABBITMQ_ENABLED_PLUGINS_FILE={home}/plugins",
             f"RABBITMQ_PID_FILE={home}/pid",
             f"RABBITMQ_CONF_ENV_FILE={home}/none",
-            f"RABBITMQ_DIST_PORT={self._node_ports[number]}",
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
+            f"RABBITMQ_DIST_PORT={self.member_ports[number]}",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1} "
+            + self._tls,
             _program("rabbitmq-server") or "rabbitmq-server",
         )
         self._servers.wait_for_port(f"log{number}", self._ports[number])
@@ -157,6 +162,17 @@ class RabbitCluster:
         return done.stdout.strip()
 
 
+def _tls_arguments(directory: Path) -> str:
+    """The arguments with which Erlang encrypts the links between nodes, as Flo does."""
+    certificate, key = write_certificate(directory)
+    options = directory / "tls.config"
+    options.write_text(
+        f'[{{server, [{{certfile, "{certificate}"}}, {{keyfile, "{key}"}}]}},'
+        " {client, [{verify, verify_none}]}].\n"
+    )
+    return f"-proto_dist inet_tls -ssl_dist_optfile {options}"
+
+
 def _links(outstanding: int) -> int:
     return min(outstanding, _LINKS_FOR_MANY if outstanding > _MANY else _LINKS)
 
@@ -183,7 +199,7 @@ def _start(parent_dir: Path | None) -> Generator[RabbitCluster]:
 
 RABBITMQ = Peer(
     "rabbitmq",
-    "three nodes, a quorum queue of three; a message is synced on two of them",
+    "three nodes with TLS between them, a quorum queue of three; a message is synced on two",
     {
         "enqueue": "publish a persistent message, and its confirm",
         "dequeue": "consumers with a prefetch of 1, ack each; AMQP does not confirm an ack",

@@ -10,6 +10,7 @@ from pathlib import Path
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import Servers
 from bench.load.window import Sample
+from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import Link, connect, drive, forever, send_all
 from bench.peers.peer import Load, Peer, Stock, version_of
 from bench.peers.redis_links import CommandLink, GroupLink
@@ -37,10 +38,15 @@ def start_redis(servers: Servers, label: str, *options: str) -> int:
 
 
 def start_with_replica(servers: Servers) -> int:
-    """Starts two, and returns the port of the primary."""
+    """Starts two with TLS between them, and returns the primary's port for clients."""
+    certificate, key = map(str, write_certificate(servers.directory))
+    tls = ("--tls-cert-file", certificate, "--tls-key-file", key, "--tls-ca-cert-file", certificate)
+    link = str(free_ports(1)[0])
     # A diskless first copy would begin after five seconds.
-    port = start_redis(servers, "primary", "--repl-diskless-sync", "no")
-    start_redis(servers, "replica", "--replicaof", "127.0.0.1", str(port))
+    port = start_redis(servers, "primary", "--repl-diskless-sync", "no", "--tls-port", link, *tls)
+    start_redis(
+        servers, "replica", "--replicaof", "127.0.0.1", link, "--tls-replication", "yes", *tls
+    )
     # Until then the replica does not sync what it receives.
     servers.wait_for_text("replica", "AOF rewrite finished successfully")
     return port
@@ -52,6 +58,7 @@ class RedisNode:
     def __init__(self, servers: Servers) -> None:
         self.version = version_of("redis-server", "--version")
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
+        self.pids = servers.pids
         self._stock = Stock(_RATE_MAX)
         self._loaded_bytes: int | None = None
         self.port = start_redis(servers, "redis")

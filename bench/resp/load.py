@@ -90,10 +90,17 @@ class Endpoint:
     """A port that speaks RESP, with the interface of a peer."""
 
     def __init__(
-        self, version: str, port: int, cpu_seconds: Callable[[], float], *, waits: bool = False
+        self,
+        version: str,
+        port: int,
+        cpu_seconds: Callable[[], float],
+        pids: Callable[[], list[int]] = list,
+        *,
+        waits: bool = False,
     ) -> None:
         self.version = version
         self.cpu_seconds = cpu_seconds
+        self.pids = pids
         self._port = port
         self._waits = waits
         self._commands: dict[str, Iterator[bytes]] = {}

@@ -38,7 +38,7 @@ def systems(settings: tuple[str, ...] = ()) -> dict[str, Peer]:
         Peer("redis", REDIS.about, ending, REDIS.missing, partial(_redis, replicated=False)),
         Peer(
             "redis-wait",
-            "a primary and a replica, both appendfsync always; WAIT 1 follows each write",
+            "a primary and a replica over TLS, both appendfsync always; WAIT 1 follows each write",
             {name: text for name, text in ending.items() if name != "get"},
             REDIS.missing,
             partial(_redis, replicated=True),
@@ -54,7 +54,7 @@ def _flo(
     with MeasuredCluster(3, 8, directory, settings=settings) as cluster:
         leader = asyncio.run(leader_of_database(cluster, 0))
         node = leader if at_leader else leader % 3 + 1
-        yield Endpoint(__version__, cluster.client_ports[node], cluster.cpu_seconds)
+        yield Endpoint(__version__, cluster.client_ports[node], cluster.cpu_seconds, cluster.pids)
 
 
 @contextmanager
@@ -62,4 +62,4 @@ def _redis(directory: Path | None, *, replicated: bool) -> Generator[Endpoint]:
     with Servers("redis", directory) as servers:
         port = start_with_replica(servers) if replicated else start_redis(servers, "redis")
         version = version_of("redis-server", "--version")
-        yield Endpoint(version, port, servers.cpu_seconds, waits=replicated)
+        yield Endpoint(version, port, servers.cpu_seconds, servers.pids, waits=replicated)

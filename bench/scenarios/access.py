@@ -9,7 +9,7 @@ from timeit import Timer
 
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.peers import Peer
-from bench.scenarios.peer_comparison import FloCluster, flo
+from bench.scenarios.flo_peer import FloCluster, flo
 from cluster.gate.callers import Caller, Origin
 from cluster.gate.gate import Gate
 from cluster.gate.grants import ApiKey, KeyTable

@@ -50,14 +50,16 @@ class HttpLink(Link):
 class _HttpCluster:
     """Our own nodes with the interface of a peer."""
 
-    def __init__(self, cluster: MeasuredCluster) -> None:
+    def __init__(self, cluster: MeasuredCluster, seconds: float) -> None:
         self.version = __version__
         self.cpu_seconds = cluster.cpu_seconds
+        self.pids = cluster.pids
         self._cluster = cluster
+        self._keys_max = max(_FILL_OUTSTANDING, int(seconds * _KEYS_PER_SECOND))
         self._is_filled = False
 
     async def sample(self, operation: str, load: Load) -> Sample:
-        keys = load.keys[: max(_FILL_OUTSTANDING, int(load.window.seconds * _KEYS_PER_SECOND))]
+        keys = load.keys[: self._keys_max]
         tail = b"Content-Length: %d\r\n\r\n%b" % (load.value_bytes, load.value)
         requests = [b"PUT /v1/kv/%b HTTP/1.1\r\n%b%b" % (key, _HEADERS, tail) for key in keys]
         if not self._is_filled:
@@ -78,13 +80,13 @@ class _HttpCluster:
         return links
 
 
-def over_http(settings: tuple[str, ...]) -> Peer:
-    """Three nodes with eight partitions as a system to measure."""
+def over_http(settings: tuple[str, ...], seconds: float) -> Peer:
+    """Three nodes with eight partitions as a system to measure, in windows of this length."""
 
     @contextmanager
     def start(directory: Path | None) -> Generator[_HttpCluster]:
         with MeasuredCluster(3, 8, directory, settings=settings) as cluster:
-            yield _HttpCluster(cluster)
+            yield _HttpCluster(cluster, seconds)
 
     about = "three nodes; a connection for each outstanding request"
     return Peer("http", about, OPERATIONS, lambda: None, start, "spread")

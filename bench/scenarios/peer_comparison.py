@@ -1,41 +1,32 @@
-"""Compares Flo with other systems. They run the same operations in turn, so that all see the same
-fluctuations.
+"""Compares Flo with other systems, row by row: all run under load, and take turns (`pairing`)."""
 
-Each repetition starts, measures and stops one system after the other.
-"""
-
-from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+import asyncio
+import os
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
 from pathlib import Path
+from subprocess import SubprocessError
 from typing import NamedTuple
 
 import uvloop
 
-from bench.harness.calibration import calibrated
-from bench.harness.cluster_view import wait_until_settled
-from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.calibration import calibrate
 from bench.harness.progress import Progress
-from bench.harness.servers import StartError
 from bench.load.multi_request import RanDryError
-from bench.load.rows import Clients, Row, line, row, title
-from bench.load.window import Sample, Window
-from bench.load.workloads import Target, Workbench
+from bench.load.rows import Paired, Ratio, Row, line, row, title
+from bench.load.window import Window
 from bench.peers import Load, Peer, PeerCluster
-from flo import __version__
+from bench.scenarios.held_load import HeldLoad
+from bench.scenarios.pairing import Alternation, Outcome, Schedule, paired
 
-OPERATIONS = {
-    "put": "KvPut",
-    "get": "KvGet, linearizable",
-    "enqueue": "QueueEnqueue",
-    "dequeue": "QueueDequeue, then QueueAck",
-    "consume": "QueueAck of the last message and QueueDequeue of the next, at once",
-    "prefetch": "the same for batches, by a few consumers of one queue",
-    "append": "StreamAppend",
-    "group": "GroupRead, then GroupAck",
-    "pull": "the same for batches, by a few consumers of one stream",
-}
-"""Operations that other systems have too, and their Flo requests."""
+TURN_S = 0.25
+_FAILURES = (OSError, RuntimeError, SubprocessError)
+"""Of a server, its connections or its tools. Timeouts are among them."""
+_PREPARE_S = 300.0
+_PILOT_S = 0.4
+_STOCKS = (1, 2, 6)
+"""How much of the estimated data is prepared in each try of a row."""
 
 
 class Case(NamedTuple):
@@ -50,133 +41,206 @@ class BesidePlan:
     """What is measured."""
 
     systems: tuple[Peer, ...]
-    """Includes Flo, as the first one."""
+    """The first one is ours, and has all operations."""
     cases: tuple[Case, ...]
     value_bytes: int
     repetitions: int
     window: Window
+    """The sum of a system's turns in one repetition. The warm-up comes once in a row."""
     directory: Path | None = None
+    turn_s: float = TURN_S
+    retries: int | None = None
+    """See `Schedule`."""
 
 
-class FloCluster:
-    """Our own nodes with the interface of a peer."""
+class _System:
+    """A system whose servers run while the rows need them."""
 
-    def __init__(self, cluster: MeasuredCluster, clients: Clients) -> None:
-        self._clients = clients
-        self.version = __version__
-        self.cpu_seconds = cluster.cpu_seconds
-        self._cluster = cluster
-        self._workbench: Workbench | None = None
+    def __init__(self, peer: Peer, directory: Path | None) -> None:
+        self.peer = peer
+        self.version: str | None = None
+        self.can_start = True
+        self.servers = ExitStack()
+        self._directory = directory
+        self._cluster: PeerCluster | None = None
 
-    async def sample(self, operation: str, load: Load) -> Sample:
-        if self._workbench is None:
-            await wait_until_settled(self._cluster)
-            self._workbench = Workbench(self._cluster, load.value_bytes)
-        target = Target(operation, self._clients, load.outstanding)
-        return await self._workbench.sample(target, load.window)
+    def cluster(self) -> PeerCluster:
+        """Starts the servers if need be."""
+        if self._cluster is None:
+            self.can_start = False
+            self._cluster = self.servers.enter_context(self.peer.start(self._directory))
+            self.can_start, self.version = True, self._cluster.version
+        return self._cluster
 
-
-def flo(
-    nodes: int, partitions: int, settings: tuple[str, ...], clients: Clients = "leaders"
-) -> Peer:
-    """Flo as a system to measure."""
-
-    @contextmanager
-    def start(directory: Path | None) -> Generator[FloCluster]:
-        with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
-            yield FloCluster(cluster, clients)
-
-    about = f"nodes: {nodes}, partitions: {partitions}; a write is synced by a majority"
-    return Peer("flo", about, OPERATIONS, lambda: None, start, clients)
+    def stop(self) -> None:
+        self._cluster = None
+        self.servers.close()
 
 
-class _Round:
-    """All samples of one system."""
+class _Comparison:
+    """Measures one row."""
 
-    def __init__(self, system: Peer, plan: BesidePlan) -> None:
-        self.system = system
+    def __init__(
+        self, plan: BesidePlan, case: Case, systems: Sequence[_System], progress: Progress
+    ) -> None:
         self._plan = plan
-        self.version = ""
-        self.samples: dict[Case, list[Sample]] = {
-            case: [] for case in plan.cases if case.operation in system.operations
-        }
-        self.failure: str | None = None
+        self._case = case
+        self._ours = systems[0].peer.name
+        self._systems = {system.peer.name: system for system in systems}
+        self._tell = progress.detail
+        self.failures: dict[str, Exception] = {}
 
-    def measure(self, doing: Callable[[str], object]) -> None:
-        """Runs one repetition of everything; errors of another system are noted."""
-        try:
-            with self.system.start(self._plan.directory) as cluster:
-                self.version = cluster.version
-                uvloop.run(self._all(cluster, doing))
-        except (StartError, ConnectionError, RanDryError) as error:
-            if self.system.name == "flo":
-                raise
-            self.failure = f"{type(error).__name__} {error}".strip()
+    def rows(self) -> list[Row]:
+        """Ours first. Raises the errors of our system; the others' are in `failures`."""
+        rates: list[float] = []
+        self._each(lambda system: rates.append(self._pilot(system)))
+        unit_s = calibrate(repetitions=1)
+        outcome = self._with_enough_data(self._schedule(min(rates)))
+        unit_s = (unit_s + calibrate(repetitions=1)) / 2
+        self.failures |= outcome.failures
+        (operation, outstanding), size = self._case, self._plan.value_bytes
+        rows: list[Row] = []
+        for name, samples in outcome.samples.items():
+            for sample in samples:
+                sample.unit_s = unit_s
+            clients = self._systems[name].peer.clients
+            rows.append(row(name, operation, clients, outstanding, samples, value_bytes=size))
+            if name != self._ours:
+                rows[-1]["paired"] = paired(outcome, self._ours, name)
+        return rows
 
-    async def _all(self, cluster: PeerCluster, doing: Callable[[str], object]) -> None:
-        for case, samples in self.samples.items():
-            doing(f"{self.system.name}: {case.operation}, {case.outstanding} outstanding")
-            load = Load(case.outstanding, self._plan.window, self._plan.value_bytes)
-            samples.append(await calibrated(cluster.sample(case.operation, load)))
+    def _each(self, step: Callable[[_System], object]) -> None:
+        for name, system in list(self._systems.items()):
+            try:
+                step(system)
+            except (*_FAILURES, RanDryError) as error:
+                self._drop(name, error)
 
-    def rows(self) -> Iterator[tuple[Case, Row]]:
-        """Rows with at least one measurement."""
-        for case, samples in self.samples.items():
-            if samples:
-                yield (
-                    case,
-                    row(
-                        self.system.name,
-                        case.operation,
-                        self.system.clients,
-                        case.outstanding,
-                        samples,
-                        value_bytes=self._plan.value_bytes,
-                    ),
-                )
+    def _drop(self, name: str, error: Exception) -> None:
+        if name == self._ours:
+            raise error
+        self.failures[name] = error
+        self._systems.pop(name).stop()
+
+    def _pilot(self, system: _System) -> float:
+        """A short run by itself, which loads the keys and shows how fast data will be taken."""
+        self._tell(f"preparing {system.peer.name}")
+        window = self._plan.window
+        short = Window(min(window.seconds, _PILOT_S), min(window.warmup_s, _PILOT_S / 4))
+        if window.count is not None:
+            short = replace(short, count=min(window.count, 4 * self._case.outstanding + 200))
+        sampling = system.cluster().sample(self._case.operation, self._load(short))
+        sample = uvloop.run(asyncio.wait_for(sampling, _PREPARE_S))
+        return max(1, len(sample.latencies) + sample.errors) / sample.seconds
+
+    def _schedule(self, slowest_rate: float) -> Schedule:
+        plan, window = self._plan, self._plan.window
+        seconds = window.seconds if window.count is None else window.count / slowest_rate
+        return Schedule(
+            seconds, plan.turn_s, window.warmup_s, plan.repetitions, plan.retries, window.count or 0
+        )
+
+    def _with_enough_data(self, schedule: Schedule) -> Outcome:
+        # `Stock` adds half as much again, which covers the other retries or a faster system.
+        rounds = schedule.rounds * schedule.repetitions + schedule.retries_max / 2
+        seconds = max(rounds * schedule.turn_s + schedule.warmup_s, _PILOT_S)
+        for factor in _STOCKS[:-1]:
+            try:
+                return self._alternate(schedule, factor * seconds, _FAILURES)
+            except RanDryError:
+                continue
+        return self._alternate(schedule, _STOCKS[-1] * seconds, (*_FAILURES, RanDryError))
+
+    def _alternate(
+        self, schedule: Schedule, stock_s: float, tolerated: tuple[type[Exception], ...]
+    ) -> Outcome:
+        loads: dict[str, HeldLoad] = {}
+        with ExitStack() as stack:
+
+            def start(system: _System) -> None:
+                self._tell(f"starting the load of {system.peer.name}")
+                load = self._load(Window(stock_s, 0.0))
+                held = HeldLoad(system.cluster(), self._case.operation, load, _PREPARE_S)
+                loads[system.peer.name] = stack.enter_context(held)
+
+            self._each(start)
+            for load in loads.values():
+                load.suspend()
+            turns = {name: load.turn for name, load in loads.items()}
+            return Alternation(turns, schedule, os.cpu_count() or 1, tolerated).run(self._tell)
+
+    def _load(self, window: Window) -> Load:
+        return Load(self._case.outstanding, window, self._plan.value_bytes)
 
 
-def run_beside(plan: BesidePlan, complain: Callable[[str], object]) -> list[Row]:
+def run_beside(
+    plan: BesidePlan,
+    complain: Callable[[str], object],
+    keep: Callable[[list[Row]], object] = lambda _rows: None,
+) -> list[Row]:
     """Prints a table with ratios to the other systems, and returns its rows.
 
-    If another system fails, `complain` gets the error, and the system is skipped from then on.
+    `keep` gets all rows so far, after each case. If another system fails, `complain` gets the
+    error, and the next case has new servers; one that does not start is left out for good.
     """
-    rounds = [_Round(system, plan) for system in plan.systems]
-    progress = Progress(plan.repetitions * sum(len(each.samples) for each in rounds))
-    try:
-        for _ in range(plan.repetitions):
-            for each in rounds:
-                if each.failure is None:
-                    each.measure(progress.doing)
-                    progress.clear()
-                    if each.failure is not None:
-                        complain(f"left out: {each.system.name}: {each.failure}")
-    finally:
-        progress.clear()
-    for each in rounds:
-        print(f"{each.system.name} {each.version}: {each.system.about}")
-    by_case = _by_case(plan.cases, rounds)
-    print(title(), "  ours / theirs")
-    for rows in by_case:
-        ours = rows[0]
-        print(line(ours))
-        for theirs in rows[1:]:
-            print(f"{line(theirs)}   {_ratio(ours, theirs)}")
-    return [each for rows in by_case for each in rows]
+    systems = [_System(peer, plan.directory) for peer in plan.systems]
+    progress = Progress(len(plan.cases))
+    rows: list[Row] = []
+    print(title(), "  ours / theirs: median (lowest to highest)", flush=True)
+    with ExitStack() as stack:
+        stack.callback(progress.clear)
+        for system in systems:
+            stack.push(system.servers)
+        for case in plan.cases:
+            what = f"{case.operation}, {case.outstanding} outstanding"
+            progress.doing(what)
+            comparison = _Comparison(plan, case, _taking_part(systems, case), progress)
+            found = comparison.rows()
+            progress.clear()
+            for system in systems:
+                if error := comparison.failures.get(system.peer.name):
+                    system.stop()
+                    scope = f" in {what}" if system.can_start else ""
+                    reason = f"{type(error).__name__} {error}".strip()
+                    complain(f"left out: {system.peer.name}{scope}: {reason}")
+            for each in found:
+                ratios = f"   {_ratios(each['paired'])}" if "paired" in each else ""
+                print(line(each) + ratios, flush=True)
+            rows += found
+            keep(rows)
+    for system in systems:
+        if system.version is not None:
+            print(f"{system.peer.name} {system.version}: {system.peer.about}")
+    return rows
 
 
-def _by_case(cases: Sequence[Case], rounds: Sequence[_Round]) -> list[list[Row]]:
-    rows = [dict(each.rows()) for each in rounds]
-    return [[of_system[case] for of_system in rows if case in of_system] for case in cases]
+def _taking_part(systems: Sequence[_System], case: Case) -> list[_System]:
+    """Stops the others, which would use the machine meanwhile."""
+    found = [each for each in systems if each.can_start and case.operation in each.peer.operations]
+    for system in systems:
+        if system not in found:
+            system.stop()
+    return found
 
 
-def _ratio(ours: Row, theirs: Row) -> str:
-    def ratio(own: float, other: float) -> str:
-        return f"{own / other:.2f}" if other else "-"
+def _ratios(found: Paired) -> str:
+    def median(ratio: Ratio | None) -> str:
+        return f"{ratio['median']:.2f}" if ratio else "-"
 
-    return (
-        f"ops/s {ratio(ours['ops_s'], theirs['ops_s'])}, p50"
-        f" {ratio(ours['p50_ms'], theirs['p50_ms'])}, p99"
-        f" {ratio(ours['p99_ms'], theirs['p99_ms'])}, server CPU"
-        f" {ratio(ours['server_cpu_s_per_kop'], theirs['server_cpu_s_per_kop'])}"
+    def spread(ratio: Ratio | None) -> str:
+        return (
+            f"{median(ratio)} ({ratio['lowest']:.2f} to {ratio['highest']:.2f})" if ratio else "-"
+        )
+
+    text = (
+        f"ops/s {spread(found['ops_s'])}, p50 {median(found['p50_ms'])}, p99"
+        f" {spread(found['p99_ms'])}, server CPU {median(found['server_cpu'])}"
     )
+    if found["repeated"]:
+        text += f"; rounds repeated: {found['repeated']}"
+    if found["disturbed"]:
+        text += (
+            f"   ! CPU was stolen in {found['disturbed']} of {found['rounds']} rounds,"
+            " and no retry was left"
+        )
+    return text

@@ -1,91 +1,174 @@
 """Flo and other systems take turns, and stand beside each other."""
 
-from collections.abc import Generator
+import asyncio
+import sys
+import time
 from contextlib import contextmanager
+from functools import partial
+from itertools import repeat
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
 
 import pytest
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.harness.servers import StartError
-from bench.load.window import Sample, Window
+from bench.harness.local_cluster import free_ports
+from bench.harness.servers import Servers, StartError, children_of
+from bench.load.multi_request import RanDryError
+from bench.load.window import Sample, Window, measure
 from bench.peers import PEERS, Load, Peer
+from bench.peers.closed_loop import connect, drive
+from bench.peers.redis_links import CommandLink
+from bench.scenarios.held_load import HeldLoad
 from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
 from bench.scenarios.results import load
+from tests.bench.kit import rows_of
 
-if TYPE_CHECKING:
-    from bench.load.rows import Row
-
-CASES = (Case("put", 1), Case("enqueue", 64))
+CASES = (Case("put", 1), Case("put", 2), Case("enqueue", 64))
+ECHO = """
+import socket, subprocess, sys
+subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"])
+listening = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+while True:
+    connection, _ = listening.accept()
+    while data := connection.recv(100):
+        connection.sendall(data)
+"""
 
 
 class FakeCluster:
-    """Answers at a fixed pace."""
+    """Answers so many operations in each turn; `check` may raise then."""
 
     version = "7.0"
+    cpu_seconds, pids = float, list
 
-    def __init__(self, name: str, per_second: int, log: list[str]) -> None:
-        self._name = name
-        self._per_second = per_second
-        self._log = log
+    def __init__(self, answers, check):
+        self._answers, self._check = answers, check
 
-    def cpu_seconds(self) -> float:
-        return 0.0
+    async def sample(self, operation, load):
+        sample = Sample()
 
-    async def sample(self, operation: str, load: Load) -> Sample:
-        self._log.append(f"{self._name} {operation} {load.outstanding}")
-        return Sample(1.0, 0.5, [0.001] * self._per_second)
+        async def pause(seconds):
+            if load.window.hand_over:
+                self._check(load)
+            await asyncio.sleep(seconds)
+            sample.latencies += [0.0] * self._answers
+
+        return await measure(sample, load.window, float, pause)
 
 
-def fake(name: str, per_second: int, log: list[str], *, starts: int = 99) -> Peer:
-    """A system that puts, and can be started so often."""
-    left = iter(range(starts))
-
+def fake(name, answers, log, *, starts=True, check=id):
     @contextmanager
-    def start(_directory: Path | None) -> Generator[FakeCluster]:
-        if next(left, None) is None:
+    def start(_directory):
+        if not starts:
             raise StartError("its port is taken")
-        yield FakeCluster(name, per_second, log)
+        log.append(f"start {name}")
+        try:
+            yield FakeCluster(answers, check)
+        finally:
+            log.append(f"stop {name}")
 
     operations = {"put": "", "enqueue": ""} if name == "flo" else {"put": ""}
     return Peer(name, f"a {name}", operations, lambda: None, start)
 
 
-def plan(*systems: Peer, repetitions: int = 2) -> BesidePlan:
-    return BesidePlan(systems, CASES, 128, repetitions, Window())
+def failing(error, when):
+    def check(load):
+        if when(load):
+            raise error
+
+    return check
 
 
-def test_systems_take_turns_and_stand_beside_each_other(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    log: list[str] = []
-    rows = run_beside(plan(fake("flo", 300, log), fake("redis", 200, log)), log.append)
-    assert log == 2 * ["flo put 1", "flo enqueue 64", "redis put 1"]
-    assert [(row["system"], row["operation"]) for row in rows] == [
-        ("flo", "put"),
-        ("redis", "put"),
-        ("flo", "enqueue"),
-    ]
-    assert rows[0]["ops_s_reps"] == [300, 300]
+def plan(*systems):
+    return BesidePlan(systems, CASES, 128, 2, Window(0.01, 0), retries=0)
+
+
+def named(rows):
+    return [f"{row['system']} {row['outstanding']}" for row in rows]
+
+
+def test_systems_run_together_while_rows_need_them(capsys):
+    log = []
+    systems = fake("flo", 3, log), fake("redis", 2, log)
+    rows = run_beside(plan(*systems), log.append, lambda rows: log.append(len(rows)))
+    assert log == ["start flo", "start redis", 2, 4, "stop redis", 5, "stop flo"]
+    assert named(rows) == ["flo 1", "redis 1", "flo 2", "redis 2", "flo 64"]
+    assert ["paired" in row for row in rows] == [False, True, False, True, False]
+    ratio = rows[1]["paired"]["ops_s"]
+    pairs = zip(rows[0]["ops_s_reps"], rows[1]["ops_s_reps"], strict=True)
+    assert ratio["reps"] == pytest.approx([own / other for own, other in pairs], rel=0.5)
     told = capsys.readouterr().out
     assert "redis 7.0: a redis" in told
-    assert "ops/s 1.50, p50 1.00, p99 1.00, server CPU 0.67" in told
+    assert "ops/s {median:.2f} ({lowest:.2f} to {highest:.2f})".format_map(ratio) in told
 
 
-def test_a_system_that_fails_is_left_out_from_then_on() -> None:
-    log: list[str] = []
-    complaints: list[str] = []
-    systems = fake("flo", 300, log), fake("redis", 200, log, starts=1)
-    rows = run_beside(plan(*systems, repetitions=3), complaints.append)
-    assert complaints == ["left out: redis: StartError its port is taken"]
-    assert [row["ops_s_reps"] for row in rows] == [[300] * 3, [200], [300] * 3]
+def test_a_system_that_fails_loses_only_its_own_row():
+    log, complaints = [], []
+    check = failing(ConnectionError("gone"), lambda load: load.outstanding == 1)
+    systems = fake("etcd", 1, log, starts=False), fake("redis", 1, log, check=check)
+    rows = run_beside(plan(fake("flo", 1, []), *systems, fake("nats", 1, [])), complaints.append)
+    assert complaints == [
+        "left out: etcd: StartError its port is taken",
+        "left out: redis in put, 1 outstanding: ConnectionError gone",
+    ]
+    assert named(rows) == ["flo 1", "nats 1", "flo 2", "redis 2", "nats 2", "flo 64"]
+    assert log == 2 * ["start redis", "stop redis"]
 
 
-def test_without_flo_there_is_nothing_to_compare() -> None:
-    with pytest.raises(StartError):
-        run_beside(plan(fake("flo", 300, [], starts=0)), print)
+def test_a_row_that_runs_dry_begins_again_with_more_data():
+    complaints = []
+    enough = fake("nats", 1, [], check=failing(RanDryError, lambda load: load.window.seconds < 1))
+    never = fake("redis", 1, [], check=failing(RanDryError, lambda load: load.outstanding == 2))
+    rows = run_beside(plan(fake("flo", 1, []), enough, never), complaints.append)
+    assert named(rows) == ["flo 1", "nats 1", "redis 1", "flo 2", "nats 2", "flo 64"]
+    assert complaints == ["left out: redis in put, 2 outstanding: RanDryError"]
+
+
+def test_when_flo_fails_the_earlier_rows_are_kept():
+    log, kept = [], []
+    check = failing(ConnectionError, lambda load: load.outstanding == 2)
+    with pytest.raises(ConnectionError):
+        run_beside(
+            plan(fake("flo", 1, log, check=check), fake("redis", 1, log)), print, kept.extend
+        )
+    assert named(kept) == ["flo 1", "redis 1"]
+    assert log[2:] == ["stop redis", "stop flo"]
+
+
+class Echo:
+    def __init__(self, servers):
+        self.pids, (self._port,) = servers.pids, free_ports(1)
+        servers.start("echo", sys.executable, "-c", ECHO, str(self._port))
+        servers.wait_for_port("echo", self._port)
+
+    async def sample(self, operation, load):
+        links = await connect(self._port, [partial(CommandLink, Sample(), repeat(b"+OK\r\n"))])
+        return await drive(links, load.outstanding, load.window, float)
+
+
+def wait_until_suspended(pids, wanted):
+    for pid in pids:
+        while (Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2][1] == "T") != wanted:
+            time.sleep(0.005)
+
+
+def test_servers_and_their_children_stand_still_between_turns(tmp_path):
+    with Servers("echo", tmp_path) as servers:
+        echo = Echo(servers)
+        (child,) = children_of(servers.pids())
+        pids = [*servers.pids(), child]
+        with HeldLoad(echo, "", Load(4, Window(), 1), 60) as held:
+            turns = [held.turn(0.02)]
+            wait_until_suspended(pids, True)
+            time.sleep(0.2)  # The pause that no latency may include.
+            while True:
+                turns.append(held.turn(0.02))
+                if len(turns[-1].latencies) > 4:
+                    break
+        wait_until_suspended(pids, False)
+    longest = max(latency for turn in turns for latency in turn.latencies)
+    assert longest < sum(turn.seconds for turn in turns) + 0.15
 
 
 def test_the_command_measures_what_is_installed(tmp_path: Path) -> None:
@@ -97,9 +180,38 @@ def test_the_command_measures_what_is_installed(tmp_path: Path) -> None:
     )
     ended = CliRunner().invoke(main, arguments, catch_exceptions=False)
     assert ended.exit_code == 0, ended.output
-    rows = cast("list[Row]", load(path)["rows"])
+    rows = load(path)["rows"]
     missing = PEERS["redis"].missing()
     expected = ["flo"] if missing else ["flo", "redis"]
     assert [row["system"] for row in rows] == 2 * expected
     assert all(row["ops_s"] > 0 and not row["errors"] for row in rows)
     assert ("left out: redis" in ended.output) == bool(missing)
+
+
+@pytest.mark.parametrize("other", ["--systems flo", "--release {python}"])
+def test_flo_is_compared_with_a_second_cluster(other, tmp_path):
+    python, used, data = tmp_path / "python", tmp_path / "used", tmp_path / "data"
+    python.write_text(f'#!/bin/sh\necho "$@" >> {used}\nexec {sys.executable} "$@"\n')
+    python.chmod(0o755)
+    data.mkdir()
+    short = "--operations consume --outstanding 2 --count 20 --warmup 0 --repetitions 2"
+    ours, theirs = rows_of(data, f"peers {other.format(python=python)} {short}")
+    assert (ours["system"], theirs["system"]) == ("flo", "flo-peer")
+    assert len(theirs["paired"]["ops_s"]["reps"]) == 2
+    nodes = used.read_text().count("flo.cli node") if used.exists() else 0
+    assert nodes == ("release" in other)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--release no-such-release", "no-such-release"),
+        ("--turn 2", "0.01<=x<=0.5"),
+        ("--retries -1", "0<=x<=10000"),
+        ("--systems kafka", "give some of etcd, nats, rabbitmq, redis, flo"),
+    ],
+)
+def test_bad_options_are_refused(options, message):
+    ended = CliRunner().invoke(main, ["peers", *options.split()])
+    assert ended.exit_code == 2
+    assert message in ended.output

@@ -8,7 +8,7 @@ from flo import FloClient
 
 async def test_puts_and_gets_are_answered_and_stored(tmp_path):
     load = Load(4, Window(seconds=0.01, warmup_s=0.01, count=50), value_bytes=20_000, keys_max=200)
-    with over_http(()).start(tmp_path) as nodes:
+    with over_http((), load.window.seconds).start(tmp_path) as nodes:
         for operation in ("put", "get"):
             sample = await nodes.sample(operation, load)
             assert len(sample.latencies) >= 50

@@ -1,16 +1,21 @@
 """Each peer, where it is installed; and what is said where it is not."""
 
 import os
+import socket
+import ssl
 import sys
 from pathlib import Path
 
 import pytest
+import redis
 
+from bench.harness.servers import Servers
 from bench.load.multi_request import RanDryError
 from bench.load.window import Sample, Window
 from bench.peers import PEERS, Load
 from bench.peers.peer import Stock
-from tests.support.prerequisites import require
+from bench.peers.redis import start_with_replica
+from tests.support.prerequisites import require, require_program
 
 KEYS = 300
 
@@ -51,7 +56,29 @@ async def test_each_operation_of_a_peer_is_measured(name: str, tmp_path: Path) -
                 assert len(seen.latencies) >= 200
         assert cluster.version.count(".") >= 1
         assert cluster.cpu_seconds() > 0
+        for port in () if name == "redis" else cluster.member_ports:
+            assert certificate_at(port)
     assert not os.listdir(tmp_path)
+
+
+def certificate_at(port):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with (
+        socket.create_connection(("127.0.0.1", port), timeout=60) as plain,
+        context.wrap_socket(plain) as encrypted,
+    ):
+        return encrypted.getpeercert(binary_form=True)
+
+
+def test_the_replica_of_redis_is_connected_over_tls(tmp_path):
+    require_program("redis-server")
+    with (
+        Servers("redis", tmp_path) as servers,
+        redis.Redis("127.0.0.1", start_with_replica(servers)) as primary,
+    ):
+        (replica,) = primary.client_list("replica")
+        assert replica["laddr"] == f"127.0.0.1:{primary.config_get('tls-port')['tls-port']}"
 
 
 async def test_a_stock_that_runs_dry_is_made_larger() -> None:

@@ -186,6 +186,17 @@ async def test_single_records_of_nats_have_a_pull_each() -> None:
     assert len(link.sample.latencies) == 1
 
 
+@pytest.mark.parametrize("kind", [GroupLink, SinglesLink])
+async def test_the_last_record_of_nats_ends_the_load(kind) -> None:
+    link = kind(Sample(), b"bench.group")
+    wired(link)
+    link.begin(2)
+    link.data_received(b"MSG bench.records 1 $JS.ACK.bench.group.1.7.7.99.10 1\r\nx\r\n")
+    assert link.error is None
+    link.data_received(b"MSG bench.records 1 $JS.ACK.bench.group.1.17.17.99.0 1\r\nx\r\n")
+    assert isinstance(link.error, RanDryError)
+
+
 def set_up(link: ConfirmLink | ConsumeLink) -> Wire:
     wire = wired(link)
     assert wire.take() == amqp.PREAMBLE

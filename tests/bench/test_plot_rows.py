@@ -9,6 +9,7 @@ from click.testing import CliRunner
 from bench.__main__ import main
 from bench.load.rows import row
 from bench.load.window import Sample
+from bench.scenarios.pairing import Outcome, paired
 from bench.scenarios.results import header, save
 from tests.bench.kit import RUN
 
@@ -35,6 +36,27 @@ def test_several_files_are_one_picture(tmp_path: Path) -> None:
     drawn = picture.read_text()
     for label in ("old flo put leaders 128 B", "new flo get leaders 128 B", "dotted: p99"):
         assert label in drawn
+
+
+def test_ratios_of_several_files_are_one_picture(tmp_path):
+    files, picture = [tmp_path / "compiled.json", tmp_path / "interpreted.json"], tmp_path / "r.svg"
+    for path, ours, disturbed in zip(files, (350, 80), (0, 1), strict=True):
+        samples = {"flo": [Sample(1, 1, [0.001] * ours)], "etcd": [Sample(1, 1, [0.004] * 100)]}
+        own, other = (row(name, "put", "leaders", 64, each) for name, each in samples.items())
+        other["paired"] = paired(Outcome(samples, disturbed=disturbed), "flo", "etcd")
+        save(path, header("peers", {}), [own, other])
+    ended = CliRunner().invoke(main, ["plot", *map(str, files), "--ratios", f"--out={picture}"])
+    assert ended.exit_code == 0, ended.output
+    drawn = picture.read_text()
+    for text in ("put / etcd, 64", "put / etcd (interpreted), 64", ">3.50<", ">0.80<", "stolen"):
+        assert text in drawn
+
+
+def test_a_file_without_ratios_is_refused(tmp_path):
+    path = saved(tmp_path / "run.json", "put")
+    ended = CliRunner().invoke(main, ["plot", str(path), "--ratios", f"--out={tmp_path}/r.svg"])
+    assert ended.exit_code == 2
+    assert "no row has ratios" in ended.output
 
 
 def test_endurance_is_drawn_over_time(tmp_path: Path) -> None:

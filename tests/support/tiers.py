@@ -11,7 +11,7 @@ TESTS = Path(__file__).parents[1]
 # By folder, the names of files without `test_`. A folder that neither table has is quick.
 QUICK_ONLY = {
     "backup": "damage restore",
-    "bench": "liveness_figures",
+    "bench": "liveness_figures pairing",
     "chaos": "",
     "compat": "",
     "deploy": "",

@@ -1,0 +1,78 @@
+"""Our own nodes with the interface of a peer."""
+
+from collections.abc import Generator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+from bench.harness.cluster_view import wait_until_settled
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.releases import Program
+from bench.load.operations import OPERATIONS as OF_SEVERAL_REQUESTS
+from bench.load.rows import Clients
+from bench.load.window import Sample
+from bench.load.workloads import Target, Workbench
+from bench.peers.peer import Load, Peer, Stock, version_of
+from flo import __version__
+
+OPERATIONS = {
+    "put": "KvPut",
+    "get": "KvGet, linearizable",
+    "enqueue": "QueueEnqueue",
+    "dequeue": "QueueDequeue, then QueueAck",
+    "consume": "QueueAck of the last message and QueueDequeue of the next, at once",
+    "prefetch": "the same for batches, by a few consumers of one queue",
+    "append": "StreamAppend",
+    "group": "GroupRead, then GroupAck",
+    "pull": "the same for batches, by a few consumers of one stream",
+}
+"""Operations that other systems have too, and their Flo requests."""
+
+_RATE_MAX = 100_000
+
+
+class FloCluster:
+    """Running nodes."""
+
+    def __init__(
+        self, cluster: MeasuredCluster, clients: Clients, version: str = __version__
+    ) -> None:
+        self._clients = clients
+        self.version = version
+        self.cpu_seconds = cluster.cpu_seconds
+        self.pids = cluster.pids
+        self._cluster = cluster
+        self._stock = Stock(_RATE_MAX)
+        self._workbench: Workbench | None = None
+
+    async def sample(self, operation: str, load: Load) -> Sample:
+        await wait_until_settled(self._cluster)
+        if self._workbench is None:
+            self._workbench = Workbench(self._cluster, load.value_bytes)
+        target = Target(operation, self._clients, load.outstanding)
+        if operation in OF_SEVERAL_REQUESTS:
+            once = partial(self._workbench.sample_from, target, load.window)
+            return await self._stock.take(operation, load, once)
+        return await self._workbench.sample(target, load.window)
+
+
+def flo(
+    nodes: int,
+    partitions: int,
+    settings: tuple[str, ...],
+    clients: Clients = "leaders",
+    program: Program | None = None,
+) -> Peer:
+    """Flo as a system to measure; with `program`, another build or release."""
+
+    @contextmanager
+    def start(directory: Path | None) -> Generator[FloCluster]:
+        cluster, version = MeasuredCluster(nodes, partitions, directory, settings=settings), None
+        if program is not None:
+            cluster.programs = dict.fromkeys(cluster.client_ports, program)
+            version = version_of("env", *program.command, "-m", "flo.cli", "--version")
+        with cluster:
+            yield FloCluster(cluster, clients, version or __version__)
+
+    about = f"nodes: {nodes}, partitions: {partitions}; a write is synced by a majority"
+    return Peer("flo", about, OPERATIONS, lambda: None, start, clients)
