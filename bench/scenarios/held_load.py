@@ -43,6 +43,7 @@ class HeldLoad:
         self._task: asyncio.Task[Sample] | None = None
         self._servers = Family([])
         self._held_since = 0.0
+        self._pauses: list[tuple[float, float]] = []
 
     def __enter__(self) -> Self:
         try:
@@ -83,9 +84,8 @@ class HeldLoad:
             self._servers.suspend()
         ended = time.perf_counter()
         servers, own, machine = (a - b for a, b in zip(self._cpu_seconds(), before, strict=True))
-        latencies = without_pause(
-            sample.latencies, begun - self._held_since, self._load.outstanding
-        )
+        self._pauses.append((self._held_since, begun))
+        latencies = without_pauses(sample.latencies, self._pauses, self._load.outstanding)
         found = Sample(
             ended - begun, servers, latencies, sample.errors, own, machine - servers - own
         )
@@ -115,16 +115,22 @@ class HeldLoad:
         return self._servers.cpu_seconds(), time.process_time(), machine_cpu_seconds()
 
 
-def without_pause(latencies: list[float], pause_s: float, outstanding: int) -> list[float]:
-    """The latencies of a turn, less the pause before it for the operations that were in flight.
+def without_pauses(
+    latencies: list[float], pauses: list[tuple[float, float]], outstanding: int
+) -> list[float]:
+    """The latencies of a turn, less the pauses through which their operations were in flight.
 
-    Those are the first `outstanding` ones that have lasted so long.
+    `pauses` has the start and end of each; the turn follows the last. At most `outstanding`
+    operations are older than the turn: the first ones that have lasted long enough.
     """
-    found = latencies.copy()
+    found, (last_start, turn_start) = latencies.copy(), pauses[-1]
     for at, latency in enumerate(latencies):
         if not outstanding:
             break
-        if latency >= pause_s:
-            found[at] -= pause_s
+        if latency >= turn_start - last_start:
             outstanding -= 1
+            for start, end in reversed(pauses):
+                if latency < turn_start - start:
+                    break
+                found[at] -= end - start
     return found

@@ -34,6 +34,7 @@ def draw_ratios(files: Sequence[tuple[str, Sequence[Row]]], path: Path) -> None:
     lines = _lines(files)
     with picture(path, (_WIDTH, _MARGINS + _LINE_INCHES * (lines[-1].place + 1))) as figure:
         figure.patch.set_alpha(0)
+        figure.set_layout_engine("constrained", w_pad=0.12, h_pad=0.08)
         throughput, latency = figure.subplots(1, 2, sharey=True)
         _draw(throughput, lines, "ops_s", "Throughput, Flo / other (higher is better)")
         _draw(latency, lines, "p99_ms", "p99 latency, Flo / other (lower is better)")

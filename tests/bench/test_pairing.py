@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from bench.load.window import Sample
-from bench.scenarios.held_load import without_pause
+from bench.scenarios.held_load import without_pauses
 from bench.scenarios.pairing import Alternation, Outcome, Schedule, SilentError, joined, paired
 
 
@@ -106,5 +106,7 @@ def test_joined_turns_are_counted_by_the_second():
     assert (whole.by_second, len(whole.latencies), whole.other_cpu_s) == ([22, 14], 44, 0)
 
 
-def test_the_pause_is_taken_only_from_operations_that_were_in_flight():
-    assert without_pause([4.5, 0.5, 5, 0.25, 4.25], 4, 2) == [0.5, 0.5, 1, 0.25, 4.25]
+def test_pauses_are_taken_only_from_operations_that_were_in_flight():
+    pauses = [(0, 3), (4, 8), (9, 13)]
+    assert without_pauses([4.5, 0.5, 5, 0.25, 4.25], pauses, 2) == [0.5, 0.5, 1, 0.25, 4.25]
+    assert without_pauses([9.5, 13.5, 0.5], pauses, 8) == [1.5, 2.5, 0.5]
