@@ -33,7 +33,7 @@ def draw_ratios(files: Sequence[tuple[str, Sequence[Row]]], path: Path) -> None:
     """
     lines = _lines(files)
     with picture(path, (_WIDTH, _MARGINS + _LINE_INCHES * (lines[-1].place + 1))) as figure:
-        figure.patch.set_alpha(0)
+        figure.set_facecolor("none")
         figure.set_layout_engine("constrained", w_pad=0.12, h_pad=0.08)
         throughput, latency = figure.subplots(1, 2, sharey=True)
         _draw(throughput, lines, "ops_s", "Throughput, Flo / other (higher is better)")
@@ -77,7 +77,9 @@ def _draw(
             color = _BETTER if median == 1 or (median > 1) == (figure == "ops_s") else _WORSE
             fill = "none" if paired["disturbed"] else color
             axes.plot([ratio["lowest"], ratio["highest"]], [place] * 2, color=color, linewidth=1.5)
-            axes.plot([median], [place], "o", color=color, markerfacecolor=fill, markersize=6)
+            axes.plot(
+                [median], [place], marker="o", color=color, markerfacecolor=fill, markersize=6
+            )
             least, most = min(least, ratio["lowest"]), max(most, ratio["highest"])
         text, beside = f"{ratio['median']:.2f}" if ratio else "-", axes.get_yaxis_transform()
         axes.text(1.01, place, text, transform=beside, color=_TEXT, fontsize=9, va="center")
