@@ -152,7 +152,8 @@ async def check_a_killed_member(machine):
     with machine.frozen(1):  # The supervisor, so that the member stays away.
         os.kill(second, signal.SIGKILL)
         await until(lambda: "node 2: it does not answer" in http(public, "/ready")[1])
-        assert 'flo_ready{member_id="2"} 0.0' in http(public, "/metrics")[1]
+        # A dying process may close its links before its share of the port.
+        await until(lambda: 'flo_ready{member_id="2"} 0.0' in http(public, "/metrics")[1])
     await until(lambda: pid_of(machine, 1) != second)
     await until_ready(machine, 1)
     assert "ERROR member 1 was killed by SIGKILL: it starts again in 0 s" in log_of(machine)
