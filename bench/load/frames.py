@@ -158,10 +158,10 @@ def enqueues(ground: Ground) -> Workload:
     return Workload.of_names(names, lambda name: [QueueEnqueue(ground.space.namespace, name, item)])
 
 
-def appends(ground: Ground) -> Workload:
-    """One stream in each partition."""
+def appends(ground: Ground, streams: int | None = None) -> Workload:
+    """One stream in each partition, or only so many streams."""
     item = StreamItem(payload(ground.value_bytes))
-    names = fresh_names(ground.partitions, ground.space)
+    names = fresh_names(ground.partitions, ground.space)[:streams]
     return Workload.of_names(
         names, lambda name: [StreamAppend(ground.space.namespace, name, (item,))]
     )

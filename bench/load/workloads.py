@@ -28,6 +28,7 @@ WORKLOADS = {
     "consume": "acknowledge the last message and take the next, both at once",
     "prefetch": "as consume, by a few consumers of one queue in batches; counts messages",
     "append": "append a record to a stream",
+    "publish": "as append, with one stream for all",
     "read": "read a record from a random place",
     "read10": "read ten records from a random place",
     "group": "read a record as a group and acknowledge it",
@@ -107,6 +108,7 @@ _FRAMED = {
     "mixed": _Framed(frames.mixed, needs_keys=True),
     "enqueue": _Framed(frames.enqueues),
     "append": _Framed(frames.appends),
+    "publish": _Framed(partial(frames.appends, streams=1)),
 }
 _READS = {"read": 1, "read10": 10}
 

@@ -17,14 +17,25 @@ from bench.load.takes import batch_sizes
 from bench.load.window import Sample
 from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import Link, close, connect, drive, forever, send_all
-from bench.peers.nats_links import ControlLink, GroupLink, Request, RequestReplyLink, SinglesLink
+from bench.peers.nats_links import (
+    ControlLink,
+    FollowLink,
+    GroupLink,
+    Request,
+    RequestReplyLink,
+    SinglesLink,
+)
 from bench.peers.nats_text import publication
 from bench.peers.peer import Load, Peer, Stock, version_of
 
 _NODES = 3
 _START_S = 60.0
 _LINKS, _LINKS_FOR_MANY, _MANY = 2, 4, 64
-_PULLING: dict[str, Callable[[Sample, bytes], Link]] = {"group": SinglesLink, "pull": GroupLink}
+_PULLING: dict[str, Callable[[Sample, bytes], Link]] = {
+    "group": SinglesLink,
+    "pull": GroupLink,
+    "follow": FollowLink,
+}
 _FILL_OUTSTANDING = 1_024
 _RATE_MAX = 20_000
 _ACKS_PENDING_MAX = 50_000
@@ -95,7 +106,7 @@ class NatsCluster:
         if operation in _PULLING:
             once = partial(self._group, _PULLING[operation], load)
             return await self._stock.take(operation, load, once)
-        if operation == "append":
+        if operation in ("append", "publish"):
             async with self._control() as control:
                 await _asked(control, f"STREAM.PURGE.{_STREAM}")
             return await self._requests(_STREAM, [publication(_SUBJECT, load.value)], load)
@@ -234,8 +245,10 @@ NATS = Peer(
         "put": "key-value put: publish, and its PubAck",
         "get": "key-value get: direct get, which any replica may answer, so not linearizable",
         "append": "publish to a stream of three replicas in files, and its PubAck",
+        "publish": "the same",
         "group": "pull consumer of three replicas: a pull for each record, and each ack confirmed",
         "pull": "the same, with a pull for each batch",
+        "follow": "as group, with the next pull sent together with the ack",
     },
     _missing,
     _start,

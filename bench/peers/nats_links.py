@@ -163,7 +163,7 @@ class SinglesLink(NatsLink):
             if message.reply.endswith(_NONE_PENDING):
                 raise RanDryError
             if message.reply:
-                acks.append(b"PUB %s %s1 4\r\n+ACK\r\n" % (message.reply, self.inbox))
+                acks.append(self._ack(message.reply))
             elif not self.number_of(message):
                 raise _refusal_of_pull(message)
             elif status_of(message) == _OK:
@@ -173,9 +173,41 @@ class SinglesLink(NatsLink):
                 self.sample.errors += 1
         self.transport.write(b"".join(acks) + self._pulls(len(messages) - len(acks)))
 
+    def _ack(self, subject: bytes) -> bytes:
+        return b"PUB %s %s1 4\r\n+ACK\r\n" % (subject, self.inbox)
+
     def _pulls(self, count: int) -> bytes:
         self._pulled.extend([time.perf_counter()] * count)
         return self._pull * count
+
+
+class FollowLink(SinglesLink):
+    """Sends each ack together with the next pull. An operation ends when both are answered."""
+
+    def __init__(self, sample: Sample, consumer: bytes) -> None:
+        super().__init__(sample, consumer)
+        self._delivered: deque[bytes] = deque()
+        """The subjects of acks that wait for the confirmation of an earlier one."""
+        self._confirmed = 0
+
+    def begin(self, count: int) -> None:
+        self._confirmed = count
+        super().begin(count)
+
+    def receive(self, messages: list[Message]) -> None:
+        for message in messages:
+            if message.reply:
+                self._delivered.append(message.reply)
+            elif not self.number_of(message):
+                raise _refusal_of_pull(message)
+            else:
+                self._confirmed += 1
+                self.sample.errors += status_of(message) != _OK
+        now, count = time.perf_counter(), min(self._confirmed, len(self._delivered))
+        self._confirmed -= count
+        self.sample.latencies += [now - self._pulled.popleft() for _ in range(count)]
+        acks = [self._ack(self._delivered.popleft()) for _ in range(count)]
+        self.transport.write(self._pulls(count) + b"".join(acks))
 
 
 def _refusal_of_pull(message: Message) -> Exception:

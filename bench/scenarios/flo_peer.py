@@ -22,9 +22,11 @@ OPERATIONS = {
     "dequeue": "QueueDequeue, then QueueAck",
     "consume": "QueueAck of the last message and QueueDequeue of the next, at once",
     "prefetch": "the same for batches, by a few consumers of one queue",
-    "append": "StreamAppend",
+    "append": "StreamAppend, to a stream in each partition",
+    "publish": "StreamAppend, to one stream",
     "group": "GroupRead, then GroupAck",
     "pull": "the same for batches, by a few consumers of one stream",
+    "follow": "GroupAck of the last record and GroupRead of the next, at once",
 }
 """Operations that other systems have too, and their Flo requests."""
 

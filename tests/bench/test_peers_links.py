@@ -13,7 +13,7 @@ from bench.peers import amqp, http2
 from bench.peers.amqp_links import ConfirmLink, ConsumeLink, Deliveries
 from bench.peers.call_link import CallLink, Method
 from bench.peers.closed_loop import Link, LostError, close, connect, drive, send_all, shares
-from bench.peers.nats_links import GroupLink, RequestReplyLink, SinglesLink
+from bench.peers.nats_links import FollowLink, GroupLink, RequestReplyLink, SinglesLink
 from bench.peers.redis_links import CommandLink
 from bench.peers.redis_links import GroupLink as RedisGroupLink
 from bench.peers.resp import encode
@@ -195,6 +195,21 @@ async def test_the_last_record_of_nats_ends_the_load(kind) -> None:
     assert link.error is None
     link.data_received(b"MSG bench.records 1 $JS.ACK.bench.group.1.17.17.99.0 1\r\nx\r\n")
     assert isinstance(link.error, RanDryError)
+
+
+async def test_a_follower_of_nats_waits_for_the_record_and_the_confirmation() -> None:
+    link = FollowLink(Sample(), b"bench.group")
+    wire = wired(link)
+    wire.take()
+    link.begin(1)
+    pull = wire.take()
+    link.data_received(b"MSG bench.records 1 $JS.ACK.1 1\r\nx\r\n")
+    assert wire.take() == pull + b"PUB $JS.ACK.1 %s1 4\r\n+ACK\r\n" % link.inbox
+    link.data_received(b"MSG bench.records 1 $JS.ACK.2 1\r\nx\r\n")
+    assert wire.take() == b""
+    link.data_received(b"MSG %s1 1 0\r\n\r\n" % link.inbox)
+    assert wire.take() == pull + b"PUB $JS.ACK.2 %s1 4\r\n+ACK\r\n" % link.inbox
+    assert len(link.sample.latencies) == 2
 
 
 def set_up(link: ConfirmLink | ConsumeLink) -> Wire:
