@@ -33,6 +33,6 @@ def test_read_ahead_ends_when_the_states_of_all_members_exceed_memory(
     with file.open("wb") as sparse:
         sparse.truncate(read_ahead.memory_bytes() // 2)
     advice = read_ahead.ReadAhead(file)
-    advice.member_count, advice.opened_at = member_count, advice.opened_at - read_ahead.REPLAY_S
+    advice.member_count = member_count
     advice.note(10, 100)
     assert advice._is_off == is_off
