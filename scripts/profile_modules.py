@@ -11,6 +11,7 @@ import os
 import runpy
 import signal
 import sys
+import time
 from collections import Counter
 from functools import partial
 from pathlib import Path
@@ -29,6 +30,7 @@ from flo import FloClient
 ROOT = Path(__file__).parents[1]
 WINDOW = Window(count=400, warmup_s=0.0)
 OUTSTANDING = 16
+IDLE_S = 10
 REDIS = ("set", "get", "incr", "zadd", "pipeline", "list", "lock")
 WORTH_COMPILING = 0.002
 """A module's share of the calls under one load."""
@@ -108,12 +110,23 @@ async def loads(cluster):
 
 
 async def profiles(cluster):
-    """Yields the name of each load, and its calls by file."""
+    """Yields the name of each load, and its calls by file.
+
+    What idle nodes do in the same time is subtracted. Profiled nodes serve so little that their
+    ticks would seem to matter.
+    """
     await wait_until_settled(cluster)
+    idle, idle_s = await measured(cluster, partial(asyncio.sleep, IDLE_S))
     for name, load in (await loads(cluster)).items():
-        await cluster.calls()
-        await load()
-        yield name, await cluster.calls()
+        calls, seconds = await measured(cluster, load)
+        yield name, calls - Counter({path: idle[path] * seconds / idle_s for path in idle})
+
+
+async def measured(cluster, load):
+    await cluster.calls()
+    begun = time.monotonic()
+    await load()
+    return await cluster.calls(), time.monotonic() - begun
 
 
 async def compare(cluster):
@@ -129,7 +142,7 @@ async def compare(cluster):
     for path, share in largest.most_common():
         if path not in compiled and share >= WORTH_COMPILING:
             print(f"{share:8.1%}  {path}")
-    print("\nCompiled, but never called. Others may need their classes, constants or enums:")
+    print("\nCompiled, but not called. Other loads may call them, or hot code use their classes:")
     for path in sorted(compiled - largest.keys()):
         print(f"          {path}")
 
