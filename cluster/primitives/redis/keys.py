@@ -49,7 +49,8 @@ def _exists(db: Database, words: Words) -> bytes:
 def _del(db: Database, words: Words) -> bytes:
     if len(words) == 2:
         db.spend(1, 0)
-        return ONE if db.find(words[1]) is not None and db.delete(words[1]) else ZERO
+        db.find(words[1])  # The work must be as below: it decides where a pipeline ends.
+        return ONE if db.delete(words[1]) else ZERO
     _exists(db, words)  # Meets the limits before the first change.
     return integer(len([key for key in words[1:] if db.delete(key)]))
 

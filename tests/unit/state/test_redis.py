@@ -215,3 +215,10 @@ def test_the_options_of_set_are_remembered_within_a_limit(bench):
     assert max(map(len, strings._known)) <= 4
     bench("SET k v PX 1599", at_ms=500)
     assert bench("PTTL k", at_ms=600) == 1499, "the time counts from each command"
+
+
+def test_a_pipeline_that_deletes_an_expired_key_ends_where_earlier_releases_end_it(bench):
+    # One entry purges only some expired keys, so the record of `k` is still there.
+    bench.one(redis(*[f"SET {number} v PX 5" for number in range(200)]))
+    bench(["SET", "k", MIB, "PX", 6])
+    assert bench.one(redis(*["DEL k"] * 40), at_ms=10)[2] == (b":0\r\n",) * 8
