@@ -66,9 +66,16 @@ def roster_of(data_dir: Path, processes: int) -> Roster:
 
 
 async def check_free(config: NodeConfig, numbers: Sequence[int]) -> None:
-    """Raises StartError if a port is taken. Members would share the public one with any process of
-    this user that allows it."""
+    """Raises StartError if a port is taken. Members would share the public ones with any process
+    of this user that allows it, such as the members of another cluster."""
     await check_address_free(config.listen, "--listen")
+    if config.plain_listen is not None:
+        await check_address_free(config.plain_listen, "--plain-listen")
+    for listener in config.dialect_listen:
+        await check_address_free(listener.address, "--dialect-listen")
+    if config.ironflow_port:
+        api = config.listen._replace(port=config.ironflow_port)
+        await check_address_free(api, "--ironflow-port, or 0 for none")
     for number in numbers:
         member = member_config(config, number, len(numbers))
         for address, option in ((member.listen, "--listen"), (member.peer_listen, "--peer-listen")):

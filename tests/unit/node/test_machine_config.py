@@ -1,10 +1,15 @@
 """The configurations of the members of `flo node --processes`."""
 
+import socket
+
 import pytest
 
-from cluster.assembly.machine import Roster, roster_of
+from cluster.assembly.machine import Roster, check_free, roster_of
+from cluster.config.access import TlsConfig
 from cluster.config.machine import check_machine, member_config, socket_folder
 from cluster.config.node import ConfigError, NodeConfig
+from cluster.errors import StartError
+from cluster.testing import HeldPorts
 from cluster.upkeep.damage import Others, RepairAdvice
 
 THREE = "1=a:9500@east,2=b:9500@west,3=c:9500@north"
@@ -60,6 +65,25 @@ def test_settings_that_leave_no_room_for_members_are_refused(settings, complaint
     with pytest.raises(ConfigError, match=complaint) as raised:
         check_machine(machine(**settings), range(4))
     assert "processes" in raised.value.settings
+
+
+@pytest.mark.parametrize("option", ["--plain-listen", "--dialect-listen", "--ironflow-port"])
+async def test_no_port_is_shared_with_the_members_of_another_machine(option):
+    with HeldPorts(6, adjacent=True) as held:
+        public, peer, taken = held.numbers[0], held.numbers[3], held.numbers[5]
+        settings = {
+            "--plain-listen": {"plain_listen": f"127.0.0.1:{taken}", "tls": TlsConfig("c", "k")},
+            "--dialect-listen": {"dialect_listen": f"flo-js 127.0.0.1:{taken}"},
+            "--ironflow-port": {"ironflow_port": taken},
+        }[option]
+        addresses = {"listen": f"127.0.0.1:{public}", "peer_listen": f"127.0.0.1:{peer}"}
+        config = NodeConfig("data", **addresses | {"ironflow_port": 0} | settings)
+        await check_free(config, [0, 1])
+        with (
+            socket.create_server(("127.0.0.1", taken), reuse_port=True),
+            pytest.raises(StartError, match=f"cannot listen on 127.0.0.1:{taken}.*{option}"),
+        ):
+            await check_free(config, [0, 1])
 
 
 def test_only_members_with_data_outlast_a_smaller_number(tmp_path):
