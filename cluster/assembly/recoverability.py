@@ -19,10 +19,12 @@ def others_of(config: "NodeConfig") -> Others | None:
         document = read_members(config.data_dir)
     if document is None:
         return None
-    own = config.node_id
-    voted = [each for each in document.plan.values() if own in each.voters]
+    # The directory of member 0 has those of the other members in it.
+    own = {config.node_id} if config.member else set(document.siblings(config.node_id))
+    voted = [each for each in document.plan.values() if not own.isdisjoint(each.voters)]
+    others = [each for at, each in document.nodes.items() if at not in own]
     return Others(
-        have_data=all(len(each.nodes) > 1 for each in voted),
+        have_data=all(not own.issuperset(each.nodes) for each in voted),
         have_majority=all(each.voter_count > 2 for each in voted),
-        addresses=tuple([e.address for at, e in document.nodes.items() if at != own and e.address]),
+        addresses=tuple([each.address for each in others if each.address]),
     )

@@ -8,8 +8,8 @@ import pytest
 from cluster.assembly.recoverability import others_of
 from cluster.config.node import NodeConfig
 from cluster.control import changes
-from cluster.control.directory_files import MEMBERS_FILE
-from cluster.control.document import NodeRecord, founding_document
+from cluster.control.directory_files import MEMBERS_FILE, read_members
+from cluster.control.document import CONTROL, NodeRecord, Placement, founding_document
 from cluster.control.founding import FoundingParameters, found_cluster
 from cluster.storage.sealed_files import write_sealed
 from cluster.upkeep.damage import RepairAdvice
@@ -58,6 +58,33 @@ def test_a_node_that_founded_the_cluster_alone_joins_it_under_its_id(tmp_path: P
     _grown(tmp_path, 3)
     text = advice(tmp_path, "1=n1:1", "flo node").how_to_repair()
     assert commands(text)[-1] == "flo node --join n2:1,n3:1 --id 1"
+
+
+def _with_machine(data_dir: Path, siblings: int, plan: dict[int, Placement]) -> None:
+    """Six nodes, of which the first `siblings` are one machine."""
+    _grown(data_dir, 6)
+    document = read_members(data_dir)
+    assert document is not None
+    nodes = {
+        at: each._replace(machine="n1:1" if at <= siblings else "")
+        for at, each in document.nodes.items()
+    }
+    plan = {**plan, CONTROL: Placement((1, 5, 6, 2, 3, 4), 3)}
+    document = document._replace(nodes=nodes, plan=plan)
+    write_sealed(data_dir / MEMBERS_FILE, document.to_json(), os.fsync)
+
+
+def test_an_emptied_machine_does_not_ask_its_own_members_to_join(tmp_path: Path) -> None:
+    _with_machine(tmp_path, 4, {0: Placement((1, 5, 6), 3), 1: Placement((2, 5, 6), 3)})
+    text = advice(tmp_path, "1=n1:1", "flo node").how_to_repair()
+    assert commands(text)[-1] == "flo node --join n5:1,n6:1 --id 1"
+
+
+def test_a_machine_is_not_emptied_if_a_further_member_has_the_only_copy(tmp_path: Path) -> None:
+    _with_machine(tmp_path, 2, {0: Placement((2,), 1), 1: Placement((5,), 1)})
+    text = advice(tmp_path, "1=n1:1").how_to_repair()
+    assert commands(text) == []
+    assert "No other node has its data" in text
 
 
 def test_a_node_that_has_joined_keeps_its_id(tmp_path: Path) -> None:
