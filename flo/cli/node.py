@@ -5,6 +5,7 @@ import shlex
 import sys
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar, cast
 
@@ -18,9 +19,17 @@ from flo.cli.common.settings import Settings, check_host, config_option, identit
 from flo.cli.common.terminal import echo, echo_unescaped
 from flo.cli.config.display import to_toml
 from flo.cli.config.errors import ConfigurationError
-from flo.cli.config.load import DEFAULT, Configuration, load, settings_of, unknown_variables
+from flo.cli.config.load import (
+    DEFAULT,
+    Chosen,
+    Configuration,
+    Given,
+    load,
+    settings_of,
+    unknown_variables,
+)
 from flo.cli.config.setting import Value
-from flo.cli.config.table import TABLES
+from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, TABLES
 from flo.cli.config.values import pairs_of
 from flo.cli.service_manager import ServiceManager
 
@@ -29,6 +38,7 @@ if TYPE_CHECKING:
     from cluster.config.node import ConfigError, NodeConfig
 
 NODE_TABLES = ("node", "tls", "limits", "wal", "redis", "http")
+_DESCRIPTORS = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 
 _C = TypeVar("_C", bound=Callable[..., object])
 
@@ -103,11 +113,12 @@ def node_command(
     config = build_config(chosen, secret=secret, encryption_key=key, repair=repair)
     if exit_with_parent:
         threading.Thread(target=stop_at_end_of_input, daemon=True).start()
-    raise SystemExit(_run(config, chosen, member, signals))
+    raise SystemExit(_run(config, given, chosen, member, signals))
 
 
 def _run(
     config: "NodeConfig",
+    given: Given,
     chosen: Configuration,
     member: tuple[int, int] | None,
     signals: StopSignals,
@@ -129,6 +140,7 @@ def _run(
     from flo.cli.machine import supervise
 
     _check_machine(config, roster.numbers, chosen)
+    _refuse_pipes(given, chosen)
     return supervise(config, roster, arguments, signals, notify)
 
 
@@ -144,6 +156,23 @@ def _check_machine(config: "NodeConfig", numbers: Sequence[int], chosen: Configu
         check_machine(config, numbers)
     except ConfigError as error:
         raise ConfigurationError(_with_sources(error, chosen)) from error
+
+
+def _refuse_pipes(given: Given, chosen: Configuration) -> None:
+    """A member would not find the pipe, or would wait for it forever."""
+    files = [Chosen(given.config_file, CONFIG_FLAG)]
+    if given.config_file is None:
+        files = [Chosen(given.environment.get(CONFIG_ENVIRONMENT), CONFIG_ENVIRONMENT)]
+    files += [chosen[row.place] for row in settings_of(NODE_TABLES) if row.metavar == "FILE"]
+    for path, source in files:
+        is_pipe = str(path).startswith(_DESCRIPTORS)
+        with suppress(OSError):  # The members will say what is wrong.
+            is_pipe |= bool(path) and Path(str(path)).is_fifo()
+        if is_pipe:
+            raise ConfigurationError(
+                f"with several processes, each member reads {path} at each of its starts, which a"
+                f" pipe or a file descriptor does not allow: name a regular file [{source}]"
+            )
 
 
 def _warn(warnings: list[str], *, as_json: bool = False) -> None:

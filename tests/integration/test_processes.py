@@ -240,3 +240,15 @@ async def test_a_machine_that_cannot_start_ends_with_the_reason(tmp_path):
     assert refused.returncode == 3
     assert (first["member"], "holds foreign" in first["message"]) == (0, True)
     assert last["message"] == "member 0 ended with exit code 3"
+
+
+@pytest.mark.parametrize(("option", "text"), [("--secret-file", "s" * 32), ("--config", "[node]")])
+def test_a_file_that_members_cannot_read_again_is_refused(tmp_path, option, text):
+    with HeldPorts(5, adjacent=True) as held:
+        port = held.numbers[0]
+        command = [*FLO, "node", "--processes", "2", "--data-dir", tmp_path, option, "/dev/stdin"]
+        command += ["--listen", f"127.0.0.1:{port}", "--peer-listen", f"127.0.0.1:{port + 3}"]
+        options = {"capture_output": True, "text": True, "timeout": 60, "env": child_environment()}
+        refused = subprocess.run(command, input=text, check=False, **options)
+    assert refused.returncode == 2
+    assert f"name a regular file [{option}]" in refused.stderr
