@@ -60,9 +60,14 @@ def roster_of(data_dir: Path, processes: int) -> Roster:
             " cluster remove` has removed it",
             *(processes, " and member ".join(surplus)),
         )
-    # New members join through member 0.
-    new = [each for each in range(1, processes) if each not in others and 0 in present]
-    return Roster(present, new)
+    new = [each for each in range(1, processes) if each not in others]
+    if present and 0 not in present:
+        logger.warning(
+            "member 0 was removed from the cluster, and members join only through it, so this"
+            " machine gets no new or emptied member: remove the rest with `flo cluster remove"
+            " NODE --machine`, and join again with an empty data directory"
+        )
+    return Roster(present, new if 0 in present else [])
 
 
 async def check_free(config: NodeConfig, numbers: Sequence[int]) -> None:

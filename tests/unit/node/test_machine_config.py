@@ -96,6 +96,14 @@ def test_only_members_with_data_outlast_a_smaller_number(tmp_path):
     assert roster_of(tmp_path, 3) == Roster([0, 3], [1, 2])
 
 
+def test_a_machine_without_member_0_says_why_it_starts_no_new_one(tmp_path, monkeypatch, caplog):
+    (tmp_path / "members" / "1").mkdir(parents=True)
+    (tmp_path / "members" / "1" / "founding.json").touch()
+    monkeypatch.setattr("cluster.assembly.machine.is_removed", lambda path: path == tmp_path)
+    assert roster_of(tmp_path, 3) == Roster([1], [])
+    assert "member 0 was removed from the cluster" in caplog.text
+
+
 def test_a_damaged_member_is_repaired_with_the_command_of_its_machine():
     command = "flo node --processes 2"
     advice = RepairAdvice(member_config(machine(), 1, 2), command, lambda _: Others(True, True))
