@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,7 +14,7 @@ from cluster.config.machine import (
     member_directory,
 )
 from cluster.config.node import NodeConfig
-from cluster.control.directory_files import create_directory, is_founded, is_removed
+from cluster.control.directory_files import create_directory, is_founded, is_removed, read_standing
 from cluster.errors import StartError
 from cluster.storage.sealed_files import DataDirectoryError
 from flo._util.system import sync_file
@@ -68,6 +69,20 @@ def roster_of(data_dir: Path, processes: int) -> Roster:
             " NODE --machine`, and join again with an empty data directory"
         )
     return Roster(present, new if 0 in present else [])
+
+
+def check_distinct(data_dir: Path, numbers: Sequence[int]) -> None:
+    """Raises StartError if two directories are of one node: both would lead its partitions."""
+    paths: dict[int, Path] = {}
+    for number in numbers:
+        path, standing = member_directory(data_dir, number), None
+        with suppress(DataDirectoryError, OSError):  # Its member will say what is wrong.
+            standing = read_standing(path)
+        if standing is not None and paths.setdefault(standing.node_id, path) != path:
+            raise StartError(
+                f"{paths[standing.node_id]} and {path} both have the data of node"
+                f" {standing.node_id}: move the copy away. A new member starts without a directory"
+            )
 
 
 async def check_free(config: NodeConfig, numbers: Sequence[int]) -> None:

@@ -73,7 +73,7 @@ class Supervisor:
 
     async def run(self, signals: StopSignals) -> int:
         """Raises StartError."""
-        from cluster.assembly.machine import check_free
+        from cluster.assembly.machine import check_distinct, check_free
 
         loop = asyncio.get_running_loop()
 
@@ -82,6 +82,7 @@ class Supervisor:
                 loop.call_soon_threadsafe(self._stop, 0)
 
         signals.tell(stop_soon)
+        check_distinct(self._config.data_dir, self._roster.present)
         await check_free(self._config, self._roster.numbers)
         async with self._tasks:
             for number in self._roster.present:

@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -99,6 +100,7 @@ async def test_the_life_of_one_machine(tmp_path):
         check_that_members_use_no_tcp(machine)
         await check_a_killed_member(machine)
         await check_that_nothing_outlives_the_supervisor(machine)
+        await check_that_a_copied_member_is_refused(machine)
         machine.counts[1] = 1
         machine.start(1)
         machine.counts[1] = 2
@@ -158,6 +160,18 @@ async def check_a_killed_member(machine):
     await until_ready(machine, 1)
     assert "ERROR member 1 was killed by SIGKILL: it starts again in 0 s" in log_of(machine)
     assert pid_of(machine, 0) == first
+
+
+async def check_that_a_copied_member_is_refused(machine):
+    data_dir = machine.data_dir(1)
+    copy = shutil.copytree(data_dir / "members" / "1", data_dir / "members" / "2")
+    with HeldPorts(7, adjacent=True) as held:
+        port = held.numbers[0]
+        addresses = ("--listen", f"127.0.0.1:{port}", "--peer-listen", f"127.0.0.1:{port + 4}")
+        refused = await flo("node", "--processes", 3, "--data-dir", data_dir, *addresses)
+    assert refused.returncode == 3
+    assert f"{copy} both have the data of node 2" in refused.stderr
+    shutil.rmtree(copy)
 
 
 async def check_that_nothing_outlives_the_supervisor(machine):
