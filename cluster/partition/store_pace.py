@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
-STORE_S: Final = 0.06
+STORE_S: Final = 0.025
 """Time of a store at the limit; most take three quarters of it."""
 BYTES_LEAST: Final = 1 << 20
 """Smaller stores would repeat the upper pages of the trees too often, and so load a disk further
