@@ -68,5 +68,5 @@ class StorePace:
             return  # A small store has mostly fixed costs, which say nothing about a large one.
         fitting = int(nbytes * STORE_S / max(seconds, 0.001))
         # In steps: the process may just have been paused, or the next changes be of another kind.
-        limit = max(limit // 4, min(fitting, 2 * limit), BYTES_LEAST)
+        limit = max(limit // 8, min(fitting, 2 * limit), BYTES_LEAST)
         self._limit = min(limit, self._bytes_max)
