@@ -131,6 +131,9 @@ class NodeCore:
     async def hand_over(self) -> None:
         """Transfers leadership to other nodes where possible; requests are served meanwhile."""
         self.monitor.is_stopping = True
+        if self._failed:
+            # A removed member has no peers, and its engine may take seconds to stop.
+            await self._gateway.leave_shared_ports()
         await self._stop_engine()
         if not self._failed:
             await self._parts.leadership.hand_over_all(_HAND_OVER_S)

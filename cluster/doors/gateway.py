@@ -69,6 +69,7 @@ class Gateway:
         """`_unsent` was counted since the last flush."""
         self._servers: list[asyncio.Server] = []
         self._is_shared = False
+        self._shared_from = 0
         self._dialects: dict[int, Dialect] = {}
         """By the ports that have one."""
         self.handshakes: Handshakes | None = None
@@ -96,12 +97,18 @@ class Gateway:
 
     async def listen_shared(self, host: str, port: int) -> None:
         """After `listen`: the same at a port that other processes share, as all later ones."""
-        self._is_shared = True
+        self._is_shared, self._shared_from = True, len(self._servers)
         handshakes = self.handshakes
         if handshakes is None:
             await self._listen(self._new_connection, host, port)
         else:
             await self._listen(handshakes.accept, host, port)
+
+    async def leave_shared_ports(self) -> None:
+        """The other processes get all further connections there."""
+        if self._is_shared:
+            for server in self._servers[self._shared_from :]:
+                await stop_listening(server)
 
     async def listen_plain(self, host: str, port: int) -> int:
         """The same for a second address, without TLS and for Flo's own protocol alone."""
