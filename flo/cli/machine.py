@@ -5,6 +5,7 @@ It imports the server late, as the command line also runs on systems without one
 
 import asyncio
 import logging
+import signal
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -102,6 +103,8 @@ class Supervisor:
             if code == EXIT_REMOVED:
                 self._forget(number, code)
                 return
+            if code == -signal.SIGTERM and self._stopping.is_set():
+                return  # It was already exiting, and had no handler any more.
             if self._stopping.is_set() or not self._has_started:
                 if code:
                     logger.error("member %d %s", number, ending)
