@@ -82,7 +82,7 @@ def _mb_option(name: str, default: int, text: str) -> Callable[[_C], _C]:
     type=click.IntRange(1),
     default=StoragePlan.repetitions,
     metavar="N",
-    help="Repetitions of the rows cpu and start.",
+    help="Repetitions of the rows cpu, start and again.",
 )
 @click.option(
     "--release",

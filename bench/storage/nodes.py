@@ -42,6 +42,14 @@ def drop_cache(folder: Path) -> None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
+def fill_cache(folder: Path) -> None:
+    """Reads the files of a node into the page cache, where a long time under load puts them."""
+    for path in filter(Path.is_file, folder.rglob("*")):
+        with suppress(FileNotFoundError), path.open("rb", buffering=0) as file:
+            while file.read(1 << 20):
+                continue
+
+
 async def start_and_serve(cluster: MeasuredCluster, node: int) -> float:
     """The seconds until a stopped node is ready, and has applied what was committed before."""
     committed = {

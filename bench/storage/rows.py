@@ -10,7 +10,7 @@ from bench.harness.cluster_view import wait_until_settled
 from bench.harness.footprint import distrust_states, snapshots_in
 from bench.load.frames import NAMESPACE
 from bench.storage.lab import KEYS_PER_MB, VALUE_BYTES, VICTIM, Lab
-from bench.storage.nodes import Io, catch_up, drop_cache, io_of, start_and_serve
+from bench.storage.nodes import Io, catch_up, drop_cache, fill_cache, io_of, start_and_serve
 from flo.wire.messages.core import KvDelete
 
 _HOT_KEYS = 64
@@ -44,7 +44,20 @@ async def cpu(lab: Lab) -> None:
 
 
 async def start(lab: Lab) -> None:
-    starts = [await _cut_power(lab) for _ in range(lab.plan.repetitions)]
+    starts = []
+    for _ in range(lab.plan.repetitions):
+        await asyncio.to_thread(fill_cache, lab.cluster.data_dir(VICTIM) / "state")
+        starts.append(await _cut_power(lab))
+    _note_starts(lab, starts)
+
+
+async def again(lab: Lab) -> None:
+    """Cuts the power of a node that has just started: its cache is cold, so it lags under load."""
+    await _cut_power(lab)
+    _note_starts(lab, [await _cut_power(lab) for _ in range(lab.plan.repetitions)])
+
+
+def _note_starts(lab: Lab, starts: list[_Start]) -> None:
     lab.note("serves after", max(each.seconds for each in starts), "s", 5)
     lab.note("CPU", max(each.cpu_s for each in starts), "s")
     lab.note("read", max(each.io.read for each in starts), "MB", 1_000)
@@ -93,7 +106,7 @@ async def replay(lab: Lab) -> None:
 
 
 ROWS: dict[str, Callable[[Lab], Awaitable[None]]] = {
-    row.__name__: row for row in (rest, cpu, start, hot, away, deleted, replay)
+    row.__name__: row for row in (rest, cpu, start, again, hot, away, deleted, replay)
 }
 
 

@@ -19,8 +19,8 @@ def figures_of(tmp_path, options):
 
 def test_a_short_run_has_the_chosen_rows_and_leaves_nothing(tmp_path):
     options = "--mb 1 --hot-mb 2 --away-mb 1 --seconds 0.1 --rest 0 --repetitions 1"
-    found = figures_of(tmp_path, f"{options} --rows rest,cpu,start,hot,away")
-    assert {row for row, _ in found} == {"fill", "rest", "cpu", "start", "hot", "away"}
+    found = figures_of(tmp_path, f"{options} --rows rest,cpu,start,again,hot,away")
+    assert {row for row, _ in found} == {"fill", "rest", "cpu", "start", "again", "hot", "away"}
     assert found["hot", "written"] > 1
     assert found["away", "copies"] == 0
 
