@@ -151,6 +151,16 @@ async def test_zone_needed(three: Watched) -> None:
         await three.order("cluster", "set", "node.2.zone=c")
 
 
+async def test_machine_needed(tmp_path: Path) -> None:
+    async with Watched(tmp_path, 1, joining=3) as nodes:
+        await nodes.start(1, machine="first", member_count=2)
+        await nodes.start(2, machine="first", member=1, member_count=2)
+        async with nodes.finding("machine_needed", "machine") as found:
+            assert found["nodes"] == [1, 2]
+            await nodes.start(3, 4)
+            await nodes.order("cluster", "set", "replication=3")
+
+
 async def test_no_control_leader(three: Watched) -> None:
     await three.order("cluster", "drain", "1")
     await three.stop(2, 3)
