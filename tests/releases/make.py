@@ -15,6 +15,7 @@ def main(release: str, commit: str) -> None:
         archive = ["git", "archive", commit, "flo", "cluster", "bench"]
         packed = subprocess.run(archive, cwd=ROOT, stdout=subprocess.PIPE, check=True)
         subprocess.run(["tar", "-x", "-C", code], input=packed.stdout, check=True)
+        Path(code, "releases").symlink_to(ROOT / "tests" / "releases")
         subprocess.run(
             [sys.executable, "-m", "tests.releases.record", release],
             cwd=code,

@@ -34,7 +34,8 @@ class Recording:
 
     def __init__(self, release: str, name: str, cluster: LocalCluster) -> None:
         self._target = HERE / release / name
-        program = runpy.run_path(str(HERE / release / "write.py"))
+        # Failed runs store their tracebacks, so the path is relative, through a link of `make`.
+        program = runpy.run_path(f"releases/{release}/write.py")
         self.write, self.end = program["write"], program["end"]
         self.change = program.get("change")
         self.cluster = cluster
