@@ -99,6 +99,12 @@ LEVELS: tuple[Level, ...] = (
         "0.16.0",
         "A node can belong to a machine.",
     ),
+    Level(
+        19,
+        "0.17.0",
+        "Redis: large transactions and values, indexed sorted sets, gaps in streams, bitmaps,"
+        " HyperLogLog, GEO, SORT with patterns, keyspace notifications.",
+    ),
 )
 """All levels that this program knows, in order."""
 
@@ -146,6 +152,10 @@ FREEZES: Final = 17
 
 MACHINES: Final = 18
 """From this level on a node's record names its machine, and plans keep replicas apart by it."""
+
+LARGE_REDIS: Final = 19
+"""From this level on Redis commands have higher limits, sorted sets an index of ranks, and streams
+gaps; there are bitmaps, HyperLogLog, GEO and keyspace notifications."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
