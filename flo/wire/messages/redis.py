@@ -28,7 +28,20 @@ SCRIPTED: Final = 8
 FLAGS_MAX: Final = TAGGED | RESP3 | ATOMIC | SCRIPTED
 
 COMMANDS_MAX: Final = 10_000
-"""Commands in one request, and watched keys."""
+"""Commands in one request, and watched keys, below level 19."""
+
+LARGE_COMMANDS_MAX: Final = 100_000
+"""The same from level 19 on, like the following limits."""
+LARGE_VALUE_BYTES_MAX: Final = 16 << 20
+"""Of one word or string, unless `value_bytes_max` is set."""
+LARGE_REQUEST_BYTES_MAX: Final = 32 << 20
+"""Of the words of a command, of a transaction, or of the effects of a script."""
+LARGE_WORDS_MAX: Final = (1 << 21) + 8
+"""Of the same."""
+LARGE_PACKED_BYTES_MAX: Final = 48 << 20
+"""Of the same as they are packed, with up to 5 more bytes for each word and command."""
+LARGE_REPLY_BYTES_MAX: Final = 128 << 20
+"""Of the replies to a command or a transaction."""
 
 Watched: TypeAlias = tuple[tuple[bytes, int], ...]
 """Keys with their versions, which the command `WATCH` replies as an array. A missing key has a
