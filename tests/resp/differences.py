@@ -57,8 +57,8 @@ DIFFERENCES = {
         (f"CLIENT SETNAME {'k' * 513}", "-ERR Client names can have at most 512"),
         (f"EXPIRE a 1 {'k' * 129}", f"-ERR Unsupported option {'k' * 128}\r\n"),
         ("SETRANGE a 1048576 x", "-ERR the value has 1048577 bytes"),
-        ("ZADD z 1 a; ZRANDMEMBER z -100001", "-ERR too many elements"),
-        (f"MULTI; {'INCRBYFLOAT a 1e-4900;' * 120} EXEC", "-ERR not run: too much data"),
+        ("ZADD z 1 a; ZRANDMEMBER z -2000001", "-ERR too many elements"),
+        (f"MULTI; {'INCRBYFLOAT a 1e-4900;' * 480} EXEC", "-ERR not run: too much data"),
     ],
     "a cursor of SCAN names a position that a node keeps": [
         ("SCAN ''", "-ERR invalid cursor"),

@@ -24,7 +24,7 @@ EXCESSES = {
     "local t = {} t[1] = t return t": TOO_LONG,
     "for i = 1, 9 do redis.pcall('set', i, ('x'):rep(2 ^ 19)) end": b"ERR script too large",
     "return ('x'):rep(3 * 2 ^ 20)": b"ERR script too large",
-    "redis.pcall('zrandmember', 'z', -100001)": b"ERR too many elements",
+    "redis.pcall('zrandmember', 'z', -2000001)": b"ERR too many elements",
 }
 
 

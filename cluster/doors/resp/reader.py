@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from cluster.primitives.redis.database import ELEMENTS_MAX, TOO_MANY
+from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.redis.replies import shown, too_long
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 ARRAY_MAX: Final = 1 << 20
 BULK_BYTES_MAX: Final = 512 << 20
 """A request that announces more is a protocol error."""
-WORDS_MAX: Final = 2 * ELEMENTS_MAX + 8
+WORDS_MAX: Final = 2 * SMALL.elements + 8
 COMMAND_BYTES_MAX: Final = 3 << 20
 """A larger command would not fit in a log entry. It is refused at once, and its rest skipped."""
 WORD_BYTES: Final = 5
@@ -178,7 +178,7 @@ class Reader:
         self._left = count
         self._is_refused = False
         if count > WORDS_MAX:
-            self._refuse(TOO_MANY)
+            self._refuse(SMALL.too_many)
 
     def _begin_word(self, length: int) -> None:
         self._length = length

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.doors.resp.cursors import Place
 from cluster.doors.resp.scripts import EVERYWHERE
 from cluster.doors.resp.steps import RefusedError, request, values_of
-from cluster.primitives.redis.database import ELEMENTS_MAX, check_reply
+from cluster.primitives.redis.limits import LARGE
 from cluster.primitives.redis.listing import PAGE_ROWS_MAX, ScanOptions, check_flush, to_cursor
 from cluster.primitives.redis.replies import (
     OK,
@@ -49,7 +49,7 @@ def _mget(client: Client, words: Words) -> Steps[bytes]:
     for part, values in zip(parts.values(), answers, strict=True):
         for key, value in zip(part[1:], cast("list[bytes | None]", values), strict=True):
             found[key] = null(client.resp3) if value is None else bulk(value)
-    check_reply(sum(len(found[key]) for key in words[1:]))
+    LARGE.check_reply(sum(len(found[key]) for key in words[1:]))
     return array([found[key] for key in words[1:]])
 
 
@@ -114,9 +114,9 @@ def _keys(client: Client, words: Words) -> Steps[bytes]:
         page = yield from pages.read()
         keys += page
         nbytes += sum(len(key) for key in page)
-        check_reply(nbytes)
-        if len(keys) > ELEMENTS_MAX:
-            raise CommandError(f"ERR too many elements: more than {ELEMENTS_MAX} keys; use SCAN")
+        LARGE.check_reply(nbytes)
+        if len(keys) > LARGE.elements:
+            raise CommandError(f"ERR too many elements: more than {LARGE.elements} keys; use SCAN")
     return bulks(keys)
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.kept import HASH, LIST, SET, STREAM, STRING, ZSET
-from cluster.primitives.redis.database import WRITE_COST
+from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table

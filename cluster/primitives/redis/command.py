@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.levels import REDIS
-from cluster.primitives.redis.database import ELEMENTS_MAX, TOO_MANY
+from cluster.primitives.redis.limits import LARGE, Limits
 from cluster.primitives.redis.numbers import count_in
 from cluster.primitives.redis.replies import wrong_arity
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
@@ -156,7 +156,9 @@ class Command:
             return words[first : len(words) + last + 1 : step]
         return words[first : last + 1] if first else ()
 
-    def mistake_in(self, words: Words, namespace: bytes, is_tagged: bool) -> str | None:
+    def mistake_in(
+        self, words: Words, namespace: bytes, is_tagged: bool, limits: Limits = LARGE
+    ) -> str | None:
         """What is wrong with the number of words or with a key, if anything."""
         if not self._words_min <= len(words) <= self._words_max:
             return wrong_arity(self.name)
@@ -166,8 +168,8 @@ class Command:
                 return None
             return _mistake_in(key, namespace, is_tagged)
         keys = self.keys_in(words)
-        if len(keys) > ELEMENTS_MAX:
-            return TOO_MANY
+        if len(keys) > limits.elements:
+            return limits.too_many
         for key in keys:
             mistake = _mistake_in(key, namespace, is_tagged)
             if mistake is not None:

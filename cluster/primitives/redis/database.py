@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import count
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import FIRST, LARGE_REDIS
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.databases import ID_BYTES
@@ -12,6 +13,7 @@ from cluster.primitives.kv.kept import STRING
 from cluster.primitives.kv.traces import may_have_lived
 from cluster.primitives.redis import replies
 from cluster.primitives.redis.dice import Dice
+from cluster.primitives.redis.limits import LARGE, SMALL, WRITE_COST
 from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchError
 from cluster.primitives.redis.topics import count_of, note_growth
@@ -24,24 +26,12 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.scripting import Scripting
     from cluster.state.store import ReadTransaction
 
-ELEMENTS_MAX: Final = 100_000
-REPLY_BYTES_MAX: Final = 8 << 20
-READ_BYTES_MAX: Final = 256 << 20
-WRITE_COST: Final = 8
-"""Limits of one command or transaction. A written byte counts as `WRITE_COST` bytes read."""
 _PATTERN_COST: Final = 2048
 """Compiling takes for each byte of a pattern as long as reading so many."""
 _MISSING: Final = 1 << 61
 """In what WATCH notes of a key: it is missing, and the rest is the partition's revision."""
 _READS_WITH_DICE: Final = count()
 _BEFORE_TAGGED: Final = b"\x00" + TAG
-
-TOO_MANY: Final = f"ERR too many elements: at most {ELEMENTS_MAX} at once; work in smaller parts"
-REPLY_TOO_LONG: Final = f"ERR the reply has more than {REPLY_BYTES_MAX} bytes: ask for less at once"
-_TOO_MANY_BYTES: Final = (
-    f"ERR too much data: at most {READ_BYTES_MAX >> 20} MiB are read at once, or"
-    f" {READ_BYTES_MAX // WRITE_COST >> 20} MiB written; work in smaller parts"
-)
 
 
 class Database:
@@ -63,6 +53,8 @@ class Database:
         "is_atomic",
         "is_tagged",
         "known_script",
+        "level",
+        "limits",
         "may_be_flushed",
         "may_hold",
         "namespace",
@@ -87,6 +79,9 @@ class Database:
         self.resp3 = flags & RESP3 != 0
         self.prefix = prefix_of(namespace, flags)
         self.now_ms = now_ms
+        self.level = FIRST
+        """Of the partition."""
+        self.limits = SMALL
         self.revision = 0
         """Of the partition, in a read."""
         self.value_bytes_max = 0
@@ -117,10 +112,16 @@ class Database:
         self._last_full = b""
         self._last_stored: Record | None = None
 
+    def set_level(self, level: int) -> None:
+        self.level = level
+        if level >= LARGE_REDIS:
+            self.limits = LARGE
+
     def write_in(self, context: Context, value_bytes_max: int, packed: bytes = b"") -> None:
         """`packed` has all the commands that will run, if they are known."""
         self.words_fit = 0 < len(packed) <= value_bytes_max
         self.context = context
+        self.set_level(context.level)
         self.txn = context.txn
         self.may_be_flushed = context.is_sweeping
         self.value_bytes_max = value_bytes_max
@@ -137,10 +138,18 @@ class Database:
     def spend(self, elements: int, nbytes: int) -> None:
         self.elements += elements
         self.nbytes += nbytes
-        if self.elements <= ELEMENTS_MAX and self.nbytes <= READ_BYTES_MAX:
+        limits = self.limits
+        if self.elements <= limits.elements and self.nbytes <= limits.read_bytes:
             return
         if self.is_atomic or not self._has_written:
-            raise TooMuchError(TOO_MANY if self.elements > ELEMENTS_MAX else _TOO_MANY_BYTES)
+            is_many = self.elements > limits.elements
+            raise TooMuchError(limits.too_many if is_many else limits.too_many_bytes)
+
+    def step(self, count: int = 1) -> None:
+        """Notes steps of a loop that no limit counts."""
+
+    def check_reply(self, nbytes: int) -> None:
+        self.limits.check_reply(nbytes)
 
     def take_work(self) -> int:
         """Starts the limits anew; returns the work so far, in elements."""
@@ -319,8 +328,3 @@ class Database:
 def prefix_of(namespace: bytes, flags: int) -> bytes:
     """What the full keys of a request begin with."""
     return namespace + (_BEFORE_TAGGED if flags & TAGGED else b"\x00")
-
-
-def check_reply(nbytes: int) -> None:
-    if nbytes > REPLY_BYTES_MAX:
-        raise TooMuchError(REPLY_TOO_LONG)

@@ -6,7 +6,6 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.kept import HASH
-from cluster.primitives.redis.database import ELEMENTS_MAX, check_reply
 from cluster.primitives.redis.field_rows import Fields, split
 from cluster.primitives.redis.listing import ScanOptions, to_cursor
 from cluster.primitives.redis.numbers import INT_MAX, to_int
@@ -26,9 +25,9 @@ _SPARE: Final = 16
 field after a random digest would be unfair, as the gaps between digests differ."""
 
 
-def checked_bulks(values: list[bytes]) -> list[bytes]:
+def checked_bulks(db: Database, values: list[bytes]) -> list[bytes]:
     """Encodes them, unless they are too long for one reply."""
-    check_reply(sum([len(value) for value in values]) + _BULK_BYTES * len(values))
+    db.check_reply(sum([len(value) for value in values]) + _BULK_BYTES * len(values))
     return [bulk(value) for value in values]
 
 
@@ -51,7 +50,7 @@ def scan(db: Database, words: Words, kind: int) -> bytes:
         items = [split(row) for row in rows]
     found = [item for item in items if db.matches(pattern, item[0])]
     shown = flat(found) if kind == HASH else [member for member, _ in found]
-    return array([bulk(b"%d" % cursor), array(checked_bulks(shown))])
+    return array([bulk(b"%d" % cursor), array(checked_bulks(db, shown))])
 
 
 def to_count(text: bytes) -> int:
@@ -69,7 +68,7 @@ def draw(fields: Fields, count: int) -> list[tuple[bytes, bytes]]:
     wanted = abs(min(count, fields.count))
     if not wanted or not fields.count:
         return []
-    size = min(fields.count, wanted + _SPARE * min(wanted, _RUNS), ELEMENTS_MAX)
+    size = min(fields.count, wanted + _SPARE * min(wanted, _RUNS), fields.db.limits.elements)
     fields.db.spend(max(wanted, size), 0)
     dice = fields.db.dice()
     pool = [split(row) for row in _sample(fields, size, min(wanted, _RUNS), dice)]

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.kv.kept import HASH, SET
 from cluster.primitives.kv.past import digest_of
 from cluster.primitives.redis.collection import Collection
-from cluster.primitives.redis.database import WRITE_COST
+from cluster.primitives.redis.limits import WRITE_COST
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import SCRIPTS
 from cluster.primitives.kv.kept import HASH
 from cluster.primitives.redis.command import Command
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.field_reads import checked_bulks, draw, flat, scan, to_count
 from cluster.primitives.redis.field_rows import open_hash
 from cluster.primitives.redis.numbers import (
@@ -110,7 +109,7 @@ def _hmget(db: Database, words: Words) -> bytes:
         value = fields.value(field)
         items.append(null(db.resp3) if value is None else bulk(value))
         nbytes += len(items[-1])
-        check_reply(nbytes)
+        db.check_reply(nbytes)
     return array(items)
 
 
@@ -128,17 +127,17 @@ def _hlen(db: Database, words: Words) -> bytes:
 
 def _hgetall(db: Database, words: Words) -> bytes:
     fields = open_hash(db, words[1])
-    check_reply(fields.nbytes)
-    items = checked_bulks(flat(fields.items()))
+    db.check_reply(fields.nbytes)
+    items = checked_bulks(db, flat(fields.items()))
     return b"%%%d\r\n" % fields.count + b"".join(items) if db.resp3 else array(items)
 
 
 def _hkeys(db: Database, words: Words) -> bytes:
-    return array(checked_bulks([field for field, _ in open_hash(db, words[1]).items()]))
+    return array(checked_bulks(db, [field for field, _ in open_hash(db, words[1]).items()]))
 
 
 def _hvals(db: Database, words: Words) -> bytes:
-    return array(checked_bulks([value for _, value in open_hash(db, words[1]).items()]))
+    return array(checked_bulks(db, [value for _, value in open_hash(db, words[1]).items()]))
 
 
 def _hscan(db: Database, words: Words) -> bytes:
@@ -155,8 +154,8 @@ def _hrandfield(db: Database, words: Words) -> bytes:
     if len(words) == 2:
         return bulk(drawn[0][0]) if drawn else null(db.resp3)
     if len(words) == 3:
-        return array(checked_bulks([field for field, _ in drawn]))
-    items = checked_bulks(flat(drawn))
+        return array(checked_bulks(db, [field for field, _ in drawn]))
+    items = checked_bulks(db, flat(drawn))
     if db.resp3:
         return array([array(items[at : at + 2]) for at in range(0, len(items), 2)])
     return array(items)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.kept import LIST
 from cluster.primitives.redis.collection import HEAD_BYTES, Collection, begin_with, end_with
-from cluster.primitives.redis.database import ELEMENTS_MAX, WRITE_COST
+from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.replies import CommandError
 
 if TYPE_CHECKING:
@@ -252,7 +252,7 @@ class ListRows(Collection):
         kept = last - first + 1
         if kept <= 0:
             self.db.delete(self.key)
-        elif self.count - kept > min(WRITE_COST * kept, ELEMENTS_MAX):
+        elif self.count - kept > min(WRITE_COST * kept, self.db.limits.elements):
             elements = self.elements(first, last)
             self.db.spend(0, WRITE_COST * sum([len(element) for element in elements]))
             fresh = ListRows(self.db, self.key, None)

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.kv import databases, flushes, keyspace
 from cluster.primitives.redis.collection import TYPE_NAMES
 from cluster.primitives.redis.command import NO_KEYS, Command
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
     OK,
@@ -86,7 +85,7 @@ def _find(db: Database, options: ScanOptions, after: bytes | None) -> tuple[list
         if is_wanted and db.matches(pattern, key) and db.live(stored) is not None:
             found.append(key)
             nbytes += len(key)
-            check_reply(nbytes)
+            db.check_reply(nbytes)
         is_full = len(found) == options.count or nbytes > PAGE_BYTES_MAX
         is_tired = db.elements >= PAGE_ROWS_MAX or db.nbytes > PAGE_WORK_MAX
         if after is not None and (is_full or is_tired):

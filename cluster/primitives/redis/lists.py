@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.levels import SCRIPTS
 from cluster.primitives.redis.command import Command
-from cluster.primitives.redis.database import WRITE_COST, check_reply
+from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.list_rows import LEFT, RIGHT, ListRows, open_list, push_first
 from cluster.primitives.redis.numbers import at_least, to_int
 from cluster.primitives.redis.replies import (
@@ -42,8 +42,8 @@ def side_of(name: bytes) -> int:
     return LEFT if name[0] in b"Ll" else RIGHT
 
 
-def elements_reply(items: list[Item]) -> bytes:
-    check_reply(sum([len(item[1]) + _FRAME_BYTES for item in items]))
+def elements_reply(db: Database, items: list[Item]) -> bytes:
+    db.check_reply(sum([len(item[1]) + _FRAME_BYTES for item in items]))
     return bulks([item[1] for item in items])
 
 
@@ -76,7 +76,7 @@ def _open_range(db: Database, words: Words) -> tuple[ListRows, int, int]:
 
 def _lrange(db: Database, words: Words) -> bytes:
     rows, first, last = _open_range(db, words)
-    return elements_reply(rows.items(first, last))
+    return elements_reply(db, rows.items(first, last))
 
 
 def _ltrim(db: Database, words: Words) -> bytes:

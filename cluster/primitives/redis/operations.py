@@ -53,6 +53,7 @@ def _read(view: View, args: Sequence[object]) -> ReadResult:
     if commands is None:
         return running.MALFORMED
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
+    db.set_level(view.level)
     db.revision = view.recent.last
     if db.is_tagged and len(commands) > 1:
         db.may_be_flushed = flushed_at(view.txn, db.prefix) >= 0

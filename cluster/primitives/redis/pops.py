@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.levels import SCRIPTS
 from cluster.primitives.kv.kept import LIST, ZSET
 from cluster.primitives.redis.command import NO_KEYS, ONE_KEY, TWO_KEYS, Command, Wait, counted_keys
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.list_rows import LEFT, RIGHT, ListRows, open_list, take_from
 from cluster.primitives.redis.lists import elements_reply, side_of
 from cluster.primitives.redis.numbers import at_least, to_float
@@ -78,7 +77,7 @@ def _pop(db: Database, words: Words) -> bytes:
         return bulk(take_from(db, words[1], record, side))
     rows = ListRows(db, words[1], record)
     items = rows.peek(side, count)
-    reply = elements_reply(items)
+    reply = elements_reply(db, items)
     rows.pop(side, items)
     rows.save()
     return reply
@@ -185,7 +184,7 @@ def _from_list(db: Database, key: bytes, pop: _Pop) -> list[bytes]:
     if not rows.count:
         return []
     items = rows.peek(pop.side, pop.count)
-    reply = elements_reply(items)
+    reply = elements_reply(db, items)
     rows.pop(pop.side, items)
     rows.save()
     return [reply]
@@ -196,7 +195,7 @@ def _from_zset(db: Database, key: bytes, pop: _Pop) -> list[bytes]:
     if not zset.count:
         return []
     entries = by_rank(zset, 0, (pop.count or 1) - 1, back=pop.side == RIGHT)
-    check_reply(sum([len(entry) + _PAIR_BYTES for entry in entries]))
+    db.check_reply(sum([len(entry) + _PAIR_BYTES for entry in entries]))
     pairs = [[bulk(entry[SCORE_BYTES:]), double(score_of(entry), db.resp3)] for entry in entries]
     for entry in entries:
         zset.remove(entry)

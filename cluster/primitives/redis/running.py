@@ -6,7 +6,6 @@ from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import NEWEST
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.replies import CommandError, TooMuchError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.state.commands import REPLIES
@@ -66,7 +65,7 @@ def run_all(db: Database, commands: tuple[Words, ...]) -> tuple[bytes, ...]:
     for words in commands:
         replies.append(run(db, words))
         nbytes += len(replies[-1])
-        check_reply(nbytes)
+        db.check_reply(nbytes)
     return tuple(replies)
 
 
@@ -86,7 +85,7 @@ def _row_of(db: Database, words: Words) -> Command | None:
 def _run(db: Database, row: Command | None, words: Words) -> bytes:
     if row is None:
         return error(UNKNOWN)
-    mistake = row.mistake_in(words, db.namespace, db.is_tagged)
+    mistake = row.mistake_in(words, db.namespace, db.is_tagged, db.limits)
     if mistake is not None:
         return error(mistake)
     try:

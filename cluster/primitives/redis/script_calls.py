@@ -32,6 +32,8 @@ EFFECTS_BYTES_MAX: Final = 3 << 20
 """Of the commands that a script or transaction writes with or publishes, and its replies. With the
 rest of its round they must fit in a log entry."""
 _WORD_BYTES: Final = 5
+_DRAWS_PER_PLACE: Final = 10_001
+"""Part of what log entries do. Effects beyond it share seeds with the next place, without harm."""
 _WORK_PER_S: Final = 200_000
 """Elements that take as long as a second of a script."""
 
@@ -140,7 +142,7 @@ class ScriptCalls(Scripting):
         context = db.context
         if context is not None and row.level > context.level:
             raise CommandError(UNKNOWN)  # The replicas would not run it.
-        mistake = row.mistake_in(words, db.namespace, db.is_tagged)
+        mistake = row.mistake_in(words, db.namespace, db.is_tagged, db.limits)
         if mistake is not None and not row.takes(len(words)):
             raise CommandError(_WRONG_ARITY)
         if not row.is_for_scripts:
@@ -182,7 +184,7 @@ class ScriptCalls(Scripting):
 
 def draw_of(place: int, effect: int) -> int:
     """The seed of an effect; see `Database.draw`."""
-    return place * (COMMANDS_MAX + 1) + effect
+    return place * _DRAWS_PER_PLACE + effect
 
 
 def _bytes_of(words: Words) -> int:

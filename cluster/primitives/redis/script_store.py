@@ -16,7 +16,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.redis.database import WRITE_COST
+from cluster.primitives.redis.limits import WRITE_COST
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 

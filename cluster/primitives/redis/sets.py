@@ -9,7 +9,6 @@ from cluster.levels import SCRIPTS
 from cluster.primitives.kv.kept import SET
 from cluster.primitives.redis.algebra import Source, combine, intersection, to_limit
 from cluster.primitives.redis.command import ALL_KEYS, NO_KEYS, TWO_KEYS, Command, counted_keys
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.field_reads import checked_bulks, draw, scan, to_count
 from cluster.primitives.redis.field_rows import Fields, open_set
 from cluster.primitives.redis.numbers import at_least
@@ -67,7 +66,7 @@ def _spop(db: Database, words: Words) -> bytes:
     count = at_least(0, words[2], _NOT_POSITIVE) if len(words) == 3 else 1
     members = open_set(db, words[1])
     drawn = [member for member, _ in draw(members, count)]
-    items = checked_bulks(drawn)
+    items = checked_bulks(db, drawn)
     for member in drawn:
         members.take_out(member, len(member))
     members.save()
@@ -82,7 +81,7 @@ def _srandmember(db: Database, words: Words) -> bytes:
     count = to_count(words[2]) if len(words) == 3 else 1
     drawn = [member for member, _ in draw(open_set(db, words[1]), count)]
     if len(words) == 3:
-        return array(checked_bulks(drawn))
+        return array(checked_bulks(db, drawn))
     return bulk(drawn[0]) if drawn else null(db.resp3)
 
 
@@ -101,8 +100,8 @@ def _smismember(db: Database, words: Words) -> bytes:
 
 def _smembers(db: Database, words: Words) -> bytes:
     members = open_set(db, words[1])
-    check_reply(members.nbytes)
-    return set_of(checked_bulks([member for member, _ in members.items()]), db.resp3)
+    db.check_reply(members.nbytes)
+    return set_of(checked_bulks(db, [member for member, _ in members.items()]), db.resp3)
 
 
 def _sscan(db: Database, words: Words) -> bytes:
@@ -114,7 +113,7 @@ def _sources(db: Database, keys: Words) -> list[Source]:
 
 
 def _combine(db: Database, words: Words) -> bytes:
-    return set_of(checked_bulks(list(combine(words[0], _sources(db, words[1:])))), db.resp3)
+    return set_of(checked_bulks(db, list(combine(words[0], _sources(db, words[1:])))), db.resp3)
 
 
 def _store(db: Database, words: Words) -> bytes:

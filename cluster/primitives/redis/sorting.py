@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import SCRIPTS
 from cluster.primitives.kv.kept import LIST, SET, ZSET
 from cluster.primitives.redis.command import Command
-from cluster.primitives.redis.database import WRITE_COST
 from cluster.primitives.redis.field_reads import checked_bulks
 from cluster.primitives.redis.field_rows import Fields
+from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.list_rows import RIGHT, ListRows
 from cluster.primitives.redis.numbers import to_float, to_int
 from cluster.primitives.redis.replies import SYNTAX, CommandError, array, integer
@@ -85,7 +85,7 @@ def _sort(db: Database, words: Words) -> bytes:
     if options.back:
         elements.reverse()
     if options.target is None:
-        return array(checked_bulks(elements))
+        return array(checked_bulks(db, elements))
     _store(db, options.target, elements)
     return integer(len(elements))
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.command import ALL_KEYS, KEY_PAIRS, Command
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.expiring import UNITS, expire_at, time_from, time_of
 from cluster.primitives.redis.numbers import (
     DIGIT_COST,
@@ -98,7 +97,7 @@ def _mget(db: Database, words: Words) -> bytes:
         record = db.find(key)
         items.append(db.value_of(None if record is None or record.head else record))
         nbytes += len(items[-1])
-        check_reply(nbytes)
+        db.check_reply(nbytes)
     return array(items)
 
 

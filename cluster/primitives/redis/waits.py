@@ -10,6 +10,7 @@ from cluster.primitives.kv.kept import LIST, STREAM
 from cluster.primitives.redis import running
 from cluster.primitives.redis.command import Wait
 from cluster.primitives.redis.database import Database, prefix_of
+from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.redis.replies import CommandError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.topics import key_topic, wait_topics
@@ -123,6 +124,7 @@ def await_data(view: View, args: Sequence[object]) -> ReadResult:
         return running.MALFORMED
     flags = cast(int, args[1]) & (TAGGED | RESP3)
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
+    db.set_level(view.level)
     reply = running.run(db, blocking.commands[0])
     return _NOTHING if reply in _NULLS and blocking.wait.keys else (0, REPLIES, (reply,))
 
@@ -158,14 +160,14 @@ def _blocking_in(args: Sequence[object]) -> Blocking:
 
 
 def _checked(words: Words, namespace: bytes, flags: int) -> Command | None:
-    row = look_up(COMMANDS, words)
-    is_right = row is not None and row.mistake_in(words, namespace, flags & TAGGED != 0) is None
+    row, is_tagged = look_up(COMMANDS, words), flags & TAGGED != 0
+    is_right = row is not None and row.mistake_in(words, namespace, is_tagged, SMALL) is None
     return row if is_right else None
 
 
 def _wait_of(words: Words) -> Wait:
     row = look_up(COMMANDS, words)
-    if row is None or row.blocks is None or row.mistake_in(words, b"", is_tagged=True) is not None:
+    if row is None or row.blocks is None or row.mistake_in(words, b"", True, SMALL) is not None:
         return _NO_WAIT
     try:
         return row.blocks(words) or _NO_WAIT

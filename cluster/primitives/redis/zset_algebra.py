@@ -9,7 +9,7 @@ from cluster.levels import SCRIPTS
 from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.redis.algebra import MAX, MIN, SUM, Source, combine, intersection, to_limit
 from cluster.primitives.redis.command import NO_KEYS, Command, counted_keys
-from cluster.primitives.redis.database import WRITE_COST
+from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.numbers import to_float, to_int
 from cluster.primitives.redis.replies import SYNTAX, CommandError, integer
 from cluster.primitives.redis.zset_ranges import reply_of
@@ -64,7 +64,7 @@ def _combine(db: Database, words: Words) -> bytes:
     request = _Request(db, words, 1)
     scores = combine(words[0], request.sources, request.how)
     entries = sorted([pack_score(score) + member for member, score in scores.items()])
-    return reply_of(entries, with_scores=request.with_scores, resp3=db.resp3)
+    return reply_of(db, entries, with_scores=request.with_scores, resp3=db.resp3)
 
 
 def _store(db: Database, words: Words) -> bytes:

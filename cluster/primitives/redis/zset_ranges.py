@@ -5,7 +5,6 @@ from __future__ import annotations
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.numbers import to_float, to_int
 from cluster.primitives.redis.replies import SYNTAX, CommandError, array, bulk, bulks, double
 from cluster.primitives.redis.zset_rows import (
@@ -19,6 +18,7 @@ from cluster.primitives.redis.zset_rows import (
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
+    from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.zset_rows import Entry, Zset
 
 BY_RANK: Final = b"BYRANK"
@@ -120,8 +120,8 @@ def count_between(zset: Zset, start: bytes, end: bytes) -> int:
     return counted
 
 
-def reply_of(entries: list[Entry], *, with_scores: bool, resp3: bool) -> bytes:
-    check_reply(sum(len(entry) + _ENTRY_BYTES for entry in entries))
+def reply_of(db: Database, entries: list[Entry], *, with_scores: bool, resp3: bool) -> bytes:
+    db.check_reply(sum(len(entry) + _ENTRY_BYTES for entry in entries))
     if not with_scores:
         return bulks([entry[SCORE_BYTES:] for entry in entries])
     pairs = [bulk(entry[SCORE_BYTES:]) + double(score_of(entry), resp3) for entry in entries]

@@ -93,7 +93,7 @@ def _zrange(db: Database, words: Words) -> bytes:
     by, back = _KINDS[words[0].upper()]
     wanted = parse_range(words[2:], by, back=back)
     entries = wanted.read(open_zset(db, words[1]))
-    return reply_of(entries, with_scores=wanted.with_scores, resp3=db.resp3)
+    return reply_of(db, entries, with_scores=wanted.with_scores, resp3=db.resp3)
 
 
 def _zscan(db: Database, words: Words) -> bytes:
@@ -109,7 +109,7 @@ def _zscan(db: Database, words: Words) -> bytes:
         start = start_of(cursor)
         entries, cursor = page(db, zset.by_digest(start), start, options.count, pattern)
     found = [entry for entry in entries if db.matches(pattern, entry[SCORE_BYTES:])]
-    return array([bulk(b"%d" % cursor), reply_of(found, with_scores=True, resp3=False)])
+    return array([bulk(b"%d" % cursor), reply_of(db, found, with_scores=True, resp3=False)])
 
 
 def _zrandmember(db: Database, words: Words) -> bytes:
@@ -120,7 +120,7 @@ def _zrandmember(db: Database, words: Words) -> bytes:
     entries = _draw(zset, min(count, zset.count)) if zset.count else []
     if len(words) == 2:
         return bulk(entries[0][SCORE_BYTES:]) if entries else null(db.resp3)
-    return reply_of(entries, with_scores=len(words) == 4, resp3=db.resp3)
+    return reply_of(db, entries, with_scores=len(words) == 4, resp3=db.resp3)
 
 
 def _draw(zset: Zset, count: int) -> list[Entry]:

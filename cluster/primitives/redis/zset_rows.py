@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.kv.past import digest_of
 from cluster.primitives.redis.collection import Collection
-from cluster.primitives.redis.database import ELEMENTS_MAX, TOO_MANY
 from cluster.primitives.redis.replies import TooMuchError
 
 if TYPE_CHECKING:
@@ -109,8 +108,8 @@ class Zset(Collection):
             if rest:
                 alike.append(kept + rest)
                 self.db.spend(0, len(kept))
-                if len(alike) > ELEMENTS_MAX:
-                    raise TooMuchError(TOO_MANY)
+                if len(alike) > self.db.limits.elements:
+                    raise TooMuchError(self.db.limits.too_many)
             elif start <= kept < end:
                 yield kept
         yield from _between(alike, start, end, back)

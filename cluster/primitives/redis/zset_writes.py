@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.kv.past import digest_of
 from cluster.primitives.redis.command import TWO_KEYS, Command
-from cluster.primitives.redis.database import WRITE_COST
+from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.numbers import to_float, to_int
 from cluster.primitives.redis.replies import SYNTAX, CommandError, array, bulk, double, integer
 from cluster.primitives.redis.zset_ranges import Range, by_rank, parse_range, reply_of
@@ -119,7 +119,7 @@ def _zpop(db: Database, words: Words) -> bytes:
     if len(words) == 2 and entries:
         reply = array([bulk(entries[0][SCORE_BYTES:]), double(score_of(entries[0]), db.resp3)])
     else:
-        reply = reply_of(entries, with_scores=True, resp3=db.resp3)
+        reply = reply_of(db, entries, with_scores=True, resp3=db.resp3)
     _remove(zset, entries)
     return reply
 

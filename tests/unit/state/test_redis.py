@@ -121,6 +121,7 @@ def test_a_trace_that_was_dropped_still_aborts(bench):
     [["GET big"] * 9, [f"COPY big {number}" for number in range(40)], ["ZRANGE z 0 -1"] * 101],
     ids=["reply", "bytes", "elements"],
 )
+@pytest.mark.usefixtures("small_limits")
 def test_a_transaction_beyond_a_limit_changes_nothing(bench, excess):
     bench.one(redis(["SET", "big", MIB], zadd("z", 1000), "ZADD y 1 a"))
     before = [bench.rows(table) for table in (Table.KV, Table.ELEMENTS)]
@@ -129,6 +130,7 @@ def test_a_transaction_beyond_a_limit_changes_nothing(bench, excess):
     assert [bench.rows(table) for table in (Table.KV, Table.ELEMENTS)] == before
 
 
+@pytest.mark.usefixtures("small_limits")
 def test_a_large_set_is_read_from_its_nearer_end(bench):
     assert "too many elements" in bench(zadd("z", 100_001)).message
     assert bench(zadd("z", 100_000)) + bench("ZADD z inf y inf z") == 100_002

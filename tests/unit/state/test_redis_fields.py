@@ -7,7 +7,8 @@ from random import Random
 import pytest
 
 from cluster.levels import SCRIPTS
-from cluster.primitives.redis.database import ELEMENTS_MAX, Database
+from cluster.primitives.redis.database import Database
+from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.redis.running import run
 from cluster.state.store import Table
 from flo.wire.messages.redis import TAGGED
@@ -111,19 +112,20 @@ def test_work_follows_what_a_command_touches(bench):
         assert bytes_read(bench, command) < bytes_read(bench, "SMEMBERS s") / 20, command
 
 
+@pytest.mark.usefixtures("small_limits")
 def test_a_command_beyond_a_limit_changes_nothing(bench):
     fill(bench, 1000)
     for number in range(9):
         bench.run(redis(["HSET", "big", number, MIB], ["SADD", "long", MIB[number:]]))
     bench("SET target kept")
     before = bench.rows(Table.ELEMENTS)
-    many = ["s"] * (ELEMENTS_MAX // 1000 + 1)
+    many = ["s"] * (SMALL.elements // 1000 + 1)
     for command, expected in (
         (["SUNIONSTORE", "target", *many], "too many elements"),
         (["ZINTERSTORE", "target", len(many), *many], "too many elements"),
-        (["SADD", "s", *names(ELEMENTS_MAX + 1)], "too many elements"),
-        (["HDEL", "h", *names(ELEMENTS_MAX + 1)], "too many elements"),
-        (f"SRANDMEMBER s {-ELEMENTS_MAX - 1}", "too many elements"),
+        (["SADD", "s", *names(SMALL.elements + 1)], "too many elements"),
+        (["HDEL", "h", *names(SMALL.elements + 1)], "too many elements"),
+        (f"SRANDMEMBER s {-SMALL.elements - 1}", "too many elements"),
         (["HDEL", "big", 1, *[0] * 300], "too much data"),
         (["HSET", "h", "a", 1, "b", MIB + b"x"], "value_bytes_max"),
         ("SPOP long 9", "the reply has more"),

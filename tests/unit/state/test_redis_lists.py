@@ -6,7 +6,8 @@ import pytest
 
 from cluster.primitives.kv import keyspace
 from cluster.primitives.redis import list_rows, lists, running
-from cluster.primitives.redis.database import ELEMENTS_MAX, Database
+from cluster.primitives.redis.database import Database
+from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.redis.replies import CommandError
 from cluster.state.store import Table
 from flo.wire.messages.redis import TAGGED
@@ -21,8 +22,8 @@ def bench():
 
 def filled(bench, count, key="l"):
     elements = [b"%d" % number for number in range(count)]
-    for at in range(0, count, ELEMENTS_MAX):
-        bench(["RPUSH", key, *elements[at : at + ELEMENTS_MAX]])
+    for at in range(0, count, SMALL.elements):
+        bench(["RPUSH", key, *elements[at : at + SMALL.elements]])
     return elements
 
 
@@ -101,8 +102,9 @@ def test_indexes_are_computed_where_positions_are_even(bench):
     assert work_of(bench, "LINDEX l 200") == 1
 
 
+@pytest.mark.usefixtures("small_limits")
 def test_a_list_beyond_the_limit_of_one_command(bench):
-    count = ELEMENTS_MAX + 10
+    count = SMALL.elements + 10
     model = filled(bench, count)
     for command in ("LRANGE l 0 -1", f"LPOP l {count}", "LREM l 0 5"):
         assert bench(command).message.startswith("ERR too many elements")
@@ -115,6 +117,7 @@ def test_a_list_beyond_the_limit_of_one_command(bench):
     assert bench("LRANGE l 0 -1") == [b"first", model[-3], model[-1]]
 
 
+@pytest.mark.usefixtures("small_limits")
 def test_a_reply_beyond_the_limit_takes_nothing(bench):
     for _ in range(9):
         bench(["RPUSH", "l", bytes(1 << 20)])

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from cluster.levels import SCRIPTS
-from cluster.primitives.redis import database
+from cluster.primitives.redis.limits import LARGE
 from cluster.primitives.redis.streams import reads
 from cluster.primitives.redis.streams.ids import MS_MAX, find_id
 from cluster.primitives.stream.reads import Range, read_stream
@@ -15,7 +15,6 @@ from flo._export.documents import to_document, to_row
 from flo.wire.messages.export import EXISTS, EXPIRED, IMPORT_REPLACE, LEFT, REFUSED, WRITTEN, Kind
 from flo.wire.messages.redis import SCRIPTED, TAGGED
 from flo.wire.resp import ReplyError
-from tests.support.builds import interpreted_only
 from tests.unit.state import helpers
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.export_kit import bring_back, numbered, outcomes, rows_of
@@ -152,6 +151,7 @@ def _check_import(bench, at_ms):
     ]
 
 
+@pytest.mark.usefixtures("small_limits")
 def test_rolled_back_transactions_leave_no_trace(bench):
     bench.run(redis("XADD s 1 f v", "XGROUP CREATE s g 0"))
     before = rows_of(bench)
@@ -273,6 +273,7 @@ def test_limits_are_told_before_any_change(bench):
     assert bench("XPENDING s g")[0] == 0
 
 
+@pytest.mark.usefixtures("small_limits")
 def test_a_reader_that_is_far_behind_gets_pages(bench):
     bench("XGROUP CREATE s g 0 MKSTREAM")
     for _ in range(9):
@@ -307,21 +308,19 @@ def test_the_streams_of_the_engine_are_only_read(bench, name):
         *("XGROUP SETID s g 0", "MEMORY USAGE s"),
     ],
 )
-@interpreted_only("it lowers a limit")
 def test_a_record_that_is_only_looked_at_counts_as_read(bench, monkeypatch, command):
     bench.run(redis(["XADD", "s", "1", "f", bytes(1000)], "XGROUP CREATE s g 0"))
-    monkeypatch.setattr(database, "READ_BYTES_MAX", 5000)
+    monkeypatch.setattr(LARGE, "read_bytes", 5000)
     assert bench.one(multi(*[command] * 4))[0] == 0
     assert b"too much data" in bench.one(multi(*[command] * 5))[1]
 
 
-@interpreted_only("it lowers a limit")
 def test_the_history_of_several_streams_meets_its_limit_before_a_change(bench, monkeypatch):
     for key in "st":
         bench.run(redis(*[f"XADD {key} * f v"] * 6, f"XGROUP CREATE {key} g 0"))
         bench(f"XREADGROUP GROUP g other COUNT 5 STREAMS {key} >")
         bench(f"XREADGROUP GROUP g c STREAMS {key} >")
-    monkeypatch.setattr(reads, "ELEMENTS_MAX", 11)
+    monkeypatch.setattr(LARGE, "elements", 11)
     before = rows_of(bench)
     assert bench.is_refused("XREADGROUP GROUP g c STREAMS s t 0 0", "one stream at a time")
     assert rows_of(bench) == before

@@ -3,6 +3,8 @@
 from hashlib import sha1
 from random import Random
 
+import pytest
+
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.past import digest_of
 from cluster.primitives.kv.traces import Traces
@@ -83,6 +85,7 @@ def test_a_pipeline_does_what_its_commands_do_alone():
     together.audit()
 
 
+@pytest.mark.usefixtures("small_limits")
 def test_an_undone_transaction_leaves_the_counts_of_the_commands_around_it():
     bench = RedisBench()
     too_much = multi("SET b 1", "DEL a", ["EXISTS", *["k"] * 100_000])

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import rows as rows
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.numbers import INT_MAX, to_int
 from cluster.primitives.redis.replies import SYNTAX, CommandError, array
 from cluster.primitives.redis.streams import entries
@@ -70,7 +69,7 @@ class _Claim:
         self._counts[of] = self.retry_count if self.retry_count >= 0 else counted
         self.replies.append(id_reply(of) if self.just_ids else record_reply(db, row))
         self.nbytes += len(self.replies[-1])
-        check_reply(self.nbytes)
+        db.check_reply(self.nbytes)
 
     def finish(self) -> None:
         entries.check_shared(self._group)

@@ -9,7 +9,6 @@ from cluster.primitives.group.commands import drop_group
 from cluster.primitives.group.kept import take_kept
 from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.group.work import open_group
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
     OK,
@@ -205,7 +204,7 @@ def xpending(db: Database, words: Words) -> bytes:
             told = [id_reply(of), bulk(entry.consumer), integer(idle_ms), integer(entry.counted)]
             found.append(array(told))
             nbytes += len(found[-1])
-            check_reply(nbytes)
+            db.check_reply(nbytes)
     return array(found)
 
 
@@ -223,5 +222,5 @@ def _summary(named: Named, group: Group) -> bytes:
         next(db.txn.scan_back(Table.GROUP_PENDING, rows.entry_key(prefix, LAST_ID)))[0]
     )
     reply = array([integer(group.pending), id_reply(first), id_reply(last), array(counts)])
-    check_reply(len(reply))
+    db.check_reply(len(reply))
     return reply

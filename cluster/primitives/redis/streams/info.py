@@ -5,7 +5,6 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import CommandError, array, bulk, integer, mapping, null
 from cluster.primitives.redis.streams import entries
@@ -34,8 +33,8 @@ def _need(db: Database, key: bytes) -> Named:
     return named
 
 
-def _checked(reply: bytes) -> bytes:
-    check_reply(len(reply))
+def _checked(db: Database, reply: bytes) -> bytes:
+    db.check_reply(len(reply))
     return reply
 
 
@@ -74,7 +73,7 @@ def stream_info(db: Database, words: Words) -> bytes:
         for name, back in ((b"first-entry", False), (b"last-entry", True)):
             found = in_range(named, FIRST_ID, LAST_ID, 1, back=back)
             fields[name] = found[0] if found else null(db.resp3)
-    return _checked(mapping(fields, db.resp3))
+    return _checked(db, mapping(fields, db.resp3))
 
 
 def _progress(named: Named, group: Group) -> dict[bytes, bytes]:
@@ -128,7 +127,7 @@ def groups_info(db: Database, words: Words) -> bytes:
             b"pending": integer(group.pending),
         }
         found.append(mapping(fields | _progress(named, group), db.resp3))
-    return _checked(array(found))
+    return _checked(db, array(found))
 
 
 def consumers_info(db: Database, words: Words) -> bytes:
@@ -141,4 +140,4 @@ def consumers_info(db: Database, words: Words) -> bytes:
         idle = integer(max(0, db.now_ms - member.seen_ms))
         fields = {b"name": bulk(name), b"pending": integer(member.entries), b"idle": idle}
         found.append(mapping(fields, db.resp3))
-    return _checked(array(found))
+    return _checked(db, array(found))

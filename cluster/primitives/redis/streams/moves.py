@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.group.work import open_group
 from cluster.primitives.objects import name_id
-from cluster.primitives.redis.database import WRITE_COST
+from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.streams import entries
 from cluster.primitives.redis.streams.named import find_stream, make_room
 from cluster.primitives.stream.commands import open_stream

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.kept import STREAM
 from cluster.primitives.redis.command import Wait
-from cluster.primitives.redis.database import ELEMENTS_MAX
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
     SYNTAX,
@@ -210,9 +209,9 @@ def xreadgroup(db: Database, words: Words) -> bytes:
             searched += group.pending
     entries.check_name(read.consumer, "consumer")
     # Once the first stream has changed, no limit could stop the search in the others.
-    if len(starts) > 1 and searched > ELEMENTS_MAX:
+    if len(starts) > 1 and searched > db.limits.elements:
         raise TooMuchError(
-            f"ERR the groups have more than {ELEMENTS_MAX} pending entries: read those of one"
+            f"ERR the groups have more than {db.limits.elements} pending entries: read those of one"
             " stream at a time"
         )
     page = _Page(db, read.count)

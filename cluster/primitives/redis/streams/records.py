@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.redis.database import WRITE_COST, check_reply
+from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
     EMPTY_ARRAY,
@@ -281,7 +281,7 @@ def in_range(named: Named, start: Id, end: Id, count: int, *, back: bool = False
             break
         found.append(record_reply(db, row))
         nbytes += len(found[-1])
-        check_reply(nbytes)
+        db.check_reply(nbytes)
         if len(found) == count:
             break
     return found

@@ -1,0 +1,62 @@
+"""What one Redis command, transaction or script may do. Errors are stored, so the level decides."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster.primitives.redis.replies import TooMuchError
+from flo.wire.messages.redis import LARGE_PACKED_BYTES_MAX, LARGE_REPLY_BYTES_MAX
+
+WRITE_COST: Final = 8
+"""A written byte counts as so many bytes read."""
+
+
+class Limits:
+    __slots__ = (
+        "effects",
+        "effects_bytes",
+        "elements",
+        "read_bytes",
+        "reply_bytes",
+        "too_many",
+        "too_many_bytes",
+    )
+
+    def __init__(
+        self, *, elements: int, read_bytes: int, reply_bytes: int, effects: int, effects_bytes: int
+    ) -> None:
+        self.elements = elements
+        self.read_bytes = read_bytes
+        self.reply_bytes = reply_bytes
+        self.effects = effects
+        """Commands with which a script or its transaction changes something."""
+        self.effects_bytes = effects_bytes
+        """Of those, of its messages and of its replies, which one log entry must carry."""
+        self.too_many = f"ERR too many elements: at most {elements} at once; work in smaller parts"
+        self.too_many_bytes = (
+            f"ERR too much data: at most {read_bytes >> 20} MiB are read at once, or"
+            f" {read_bytes // WRITE_COST >> 20} MiB written; work in smaller parts"
+        )
+
+    def check_reply(self, nbytes: int) -> None:
+        if nbytes > self.reply_bytes:
+            raise TooMuchError(
+                f"ERR the reply has more than {self.reply_bytes} bytes: ask for less at once"
+            )
+
+
+SMALL: Final = Limits(
+    elements=100_000,
+    read_bytes=256 << 20,
+    reply_bytes=8 << 20,
+    effects=10_000,
+    effects_bytes=3 << 20,
+)
+"""Below the level `LARGE_REDIS`."""
+LARGE: Final = Limits(
+    elements=2_000_000,
+    read_bytes=1 << 30,
+    reply_bytes=LARGE_REPLY_BYTES_MAX,
+    effects=500_000,
+    effects_bytes=LARGE_PACKED_BYTES_MAX,
+)
