@@ -145,3 +145,14 @@ def log_levels() -> Iterator[None]:
     yield
     logger.setLevel(level)
     logger.handlers[:] = handlers
+
+
+@pytest.fixture(autouse=True)
+def signal_handlers():
+    """`flo worker` lets Ctrl-C end its process. After a test that calls it directly, the next one
+    that sends Ctrl-C would end pytest."""
+    before = {each: signal.getsignal(each) for each in (signal.SIGINT, signal.SIGTERM)}
+    yield
+    for number, handler in before.items():
+        if signal.getsignal(number) is not handler:
+            signal.signal(number, handler)
