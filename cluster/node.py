@@ -10,6 +10,7 @@ from cluster.assembly.bootstrap import founding_options, join, settled
 from cluster.assembly.core import IDLE_TICK_S, TICK_S, Assembly
 from cluster.assembly.data import NodeData
 from cluster.assembly.recoverability import others_of
+from cluster.assembly.sentinel_view import view_of
 from cluster.config.certificates import Certificates
 from cluster.config.machine import socket_folder
 from cluster.control.address_book import AddressBook
@@ -297,6 +298,7 @@ class NodeCore:
         server = Server(config, self._clock, SystemRandom(), self._parts.broadcast)
         server.voter_count = lambda: min([len(each) for each in topology.replicas])
         server.cursors.share(handler.calls)
+        server.masters.view_of = partial(view_of, topology, handler, self._parts)
         resp = partial(RespDoor, server, pool)
         return Gateway(
             self.router, config.limits, self._loop, new_door=flo, serial_doors={FIRST_BYTE: resp}

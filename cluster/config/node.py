@@ -1,5 +1,6 @@
 """The configuration of a node: typed, and validated when it is created."""
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -30,6 +31,7 @@ class _Default(int):
 _PARTITIONS = _Default(8)
 _REPLICATION = 3
 _DATABASE_MAX = 15
+_MASTER_NAME = re.compile(r"[!-~]{1,128}")
 _LEVEL_WAIT_S_MAX = 31_536_000
 """A year."""
 _ELECTION_TIMEOUT_MS_MIN, _ELECTION_TIMEOUT_MS_MAX = 500, 30_000
@@ -92,6 +94,7 @@ class NodeConfig:
         without the caller, as flo-js does. Neither setting applies to `dialect_listen`.
     redis_databases: the namespaces that Redis clients get with SELECT instead of `redis0` to
         `redis15`, as {5: "cache"}. The same on all nodes.
+    redis_master_name: the name by which Sentinel clients ask for a node. The same on all nodes.
     repair: has no effect, as a node with an empty `data_dir` gets new copies by itself.
     """
 
@@ -128,6 +131,7 @@ class NodeConfig:
     member: int
     member_count: int
     public_listen: Address | None
+    redis_master_name: str
     _given: tuple[int | None, int | None] = field(init=False, repr=False, compare=False)
     """`partition_count` and `replication`; None for one that was left out."""
 
@@ -167,6 +171,7 @@ class NodeConfig:
         member: int = 0,
         member_count: int = 1,
         public_listen: Address | str | None = None,
+        redis_master_name: str = "mymaster",
     ) -> None:
         listen = address_of("listen", listen)
         place = place_of(node_id, listen, peer_listen, members, join)
@@ -192,6 +197,7 @@ class NodeConfig:
             "v1_append": v1_append,
             "v1_assignment": v1_assignment,
             "redis_databases": _databases(redis_databases),
+            "redis_master_name": _master_name(redis_master_name),
             "repair": repair,
             "limits": limits or Limits(),
             "wal": wal or WalConfig(),
@@ -376,6 +382,15 @@ def _databases(given: object) -> tuple[tuple[int, str], ...]:
             continue
         raise ConfigError(f"redis_databases {problem}", "redis_databases")
     return tuple(sorted(found.items()))
+
+
+def _master_name(given: object) -> str:
+    if not isinstance(given, str) or not _MASTER_NAME.fullmatch(given):
+        raise ConfigError(
+            f"redis_master_name must be one word of 1 to 128 ASCII characters, not {given!r}",
+            "redis_master_name",
+        )
+    return given
 
 
 def _is_namespace(name: object) -> bool:

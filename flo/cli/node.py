@@ -205,11 +205,12 @@ def build_config(
     wal = cast("Callable[..., WalConfig]", WalConfig)
     http = cast("Callable[..., HttpConfig]", HttpConfig)
     node = cast("Callable[..., NodeConfig]", NodeConfig)
-    (databases,) = settings_of(["redis"])
+    databases, master_name = settings_of(["redis"])
     try:
         return node(
             **{"ironflow_port": None, **_parameters(chosen, "node")},
             redis_databases=pairs_of(databases, str(chosen[databases.place].value or "")),
+            redis_master_name=chosen[master_name.place].value,
             secret=secret,
             encryption_key=encryption_key,
             tls=_tls(chosen),

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.burst import Burst
 from cluster.doors.resp.cursors import Cursors
+from cluster.doors.resp.masters import Masters
 from cluster.doors.resp.subscriptions import Subscriptions
 from cluster.primitives.redis.replies import CommandError, shown
 from cluster.primitives.redis.running import homes
@@ -69,6 +70,7 @@ class Server:
         self.config = config
         self.voter_count: Callable[[], int] = lambda: config.replication
         """The fewest voters that a partition has now; a node sets it."""
+        self.masters = Masters(config)
         self.clock = clock
         self.rng = rng
         self.cursors = Cursors(config.node_id, clock, rng)

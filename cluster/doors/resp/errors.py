@@ -24,8 +24,14 @@ _INSTEAD: Final = {
     "a stream loses records at its front only. Use XTRIM": "XSETID",
     "every write is on disk before its reply": "SAVE BGSAVE BGREWRITEAOF LASTSAVE WAITAOF",
     "nodes replicate by themselves; connect to any node as to a single Redis": (
-        "REPLICAOF SLAVEOF FAILOVER PSYNC SYNC REPLCONF ROLE CLUSTER SENTINEL ASKING READONLY"
-        " READWRITE"
+        "REPLICAOF SLAVEOF FAILOVER PSYNC SYNC REPLCONF CLUSTER ASKING READONLY READWRITE"
+    ),
+    "nodes elect leaders by themselves. To move clients off a node, use flo cluster drain": (
+        "SENTINEL|FAILOVER SENTINEL|SIMULATE-FAILURE SENTINEL|IS-MASTER-DOWN-BY-ADDR"
+    ),
+    "the nodes are the sentinels, and their only setting is [redis] master_name in flo.toml": (
+        "SENTINEL|MONITOR SENTINEL|REMOVE SENTINEL|RESET SENTINEL|SET SENTINEL|CONFIG"
+        " SENTINEL|FLUSHCONFIG SENTINEL|DEBUG SENTINEL|INFO-CACHE SENTINEL|PENDING-SCRIPTS"
     ),
     "use flo cluster status": "MONITOR SLOWLOG LATENCY DEBUG OBJECT MEMORY LOLWUT",
     "send the node SIGTERM": "SHUTDOWN",

@@ -9,6 +9,7 @@ from cluster.doors.resp.connection import CONNECTION_COMMANDS
 from cluster.doors.resp.errors import not_served, unknown
 from cluster.doors.resp.info import SERVER_COMMANDS
 from cluster.doors.resp.pubsub import PUBSUB_COMMANDS
+from cluster.doors.resp.sentinel import SENTINEL_COMMANDS
 from cluster.doors.resp.steps import NodeCommand
 from cluster.doors.resp.transactions import TRANSACTION_COMMANDS
 from cluster.levels import release_of
@@ -145,6 +146,7 @@ GROUPS: Final[dict[str, list[Command]]] = {
     "transactions": PARTITION_GROUPS["transactions"] + TRANSACTION_COMMANDS,
     "pubsub": PUBSUB_COMMANDS,
     "connection": CONNECTION_COMMANDS,
+    "sentinel": SENTINEL_COMMANDS,
     "server": [
         *SERVER_COMMANDS,
         _COMMAND,

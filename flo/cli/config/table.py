@@ -388,6 +388,14 @@ _DATABASES = Setting(
     unset="redis0 to redis15",
     parameter="redis_databases",
 )
+_MASTER_NAME = Setting(
+    "redis",
+    "master_name",
+    Kind.TEXT,
+    "mymaster",
+    "Name by which Sentinel clients ask for a node.",
+    parameter="redis_master_name",
+)
 
 _ACCESS = (
     Setting(
@@ -581,5 +589,5 @@ _CLIENT = (
     ),
 )
 
-SETTINGS = (*_NODE, *_ACCESS, *_TLS, *_LIMITS, *_WAL, _DATABASES, *_HTTP, *_CLIENT)
+SETTINGS = (*_NODE, *_ACCESS, *_TLS, *_LIMITS, *_WAL, _DATABASES, _MASTER_NAME, *_HTTP, *_CLIENT)
 TABLES = ("node", "tls", "limits", "wal", "redis", "http", "client")
