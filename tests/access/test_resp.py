@@ -27,6 +27,7 @@ ANY_KEY = {
     *(f"command|{each}" for each in ("count", "list", "info", "docs", "getkeys")),
     *(f"client|{each}" for each in ("id", "info", "list", "getname", "setname", "setinfo")),
     *(f"client|{each}" for each in ("no-evict", "no-touch", "reply")),
+    *(row.name for row in GROUPS["sentinel"]),
 }
 """Every other command that the node answers must be refused to a key of one namespace."""
 ABOVE_WRITE = {"flushall", "client|kill"}

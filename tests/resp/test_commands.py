@@ -20,7 +20,7 @@ SCRIPTS = (
     "CONFIG GET databases; CONFIG GET maxmemory-pol*; CONFIG GET nothing; INFO nothing",
     "COMMAND GETKEYS MSET a 1 b 2; COMMAND GETKEYS PING a; COMMAND GETKEYS GET a b",
     "COMMAND INFO nothing; COMMAND DOCS nothing",
-    "WAIT 0 0; WAIT x 0; FUNCTION FLUSH; MODULE LIST; SLOWLOG GET 0",
+    "ROLE; WAIT 0 0; WAIT x 0; FUNCTION FLUSH; MODULE LIST; SLOWLOG GET 0",
     "OBJECT ENCODING a; MEMORY USAGE a",
     "SET a 1; COPY a b DB 0; COPY a b DB 16; COPY a b DB x; COPY a b DB",
     "ZADD z 1 a 2 b; MULTI; SELECT 0; SCAN 0; ZSCAN z 0; TIME; EXEC",
@@ -42,8 +42,9 @@ OF_REDIS_7_2 = {b"zrank": -3, b"zrevrank": -3, b"client|setinfo": 4, b"client|no
 """Arities that are new in that version."""
 
 
-def table_of(client):
-    rows = client.call("COMMAND").items
+def table_of(client, but=b"sentinel"):
+    """Only a sentinel has that command: see test_sentinel.py."""
+    rows = [row for row in client.call("COMMAND").items if row.items[0].text != but]
     subcommands = [each for row in rows for each in row.items[9].items]
     return {row.items[0].text: row.items for row in (*rows, *subcommands)}
 
@@ -96,7 +97,7 @@ def test_wrong_number_of_arguments(ports, flo):
 def test_server_describes_itself_and_the_client(redis, flo):
     for client in (redis, flo):
         assert int(client.call("COMMAND COUNT").text) == len(client.call("COMMAND").items)
-        assert set(client.call("COMMAND LIST").texts) == set(table_of(client))
+        assert set(client.call("COMMAND LIST").texts) == set(table_of(client, but=None))
         assert client.call("CLIENT INFO").text.startswith(b"id=%b " % client.call("CLIENT ID").text)
         fields = client.call("CLIENT INFO").text.split()
         assert set(words("name= db=0 flags=N sub=0 psub=0 multi=-1 resp=2")) <= set(fields)
