@@ -20,8 +20,9 @@ from cluster.control.topology import Topology
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.gateway import Gateway
 from cluster.doors.http.server import HttpServer
+from cluster.doors.protocols import RESP
 from cluster.doors.resp.client import Server
-from cluster.doors.resp.door import FIRST_BYTE, RespDoor
+from cluster.doors.resp.door import RespDoor
 from cluster.doors.resp.pool import Pool
 from cluster.engine.host.api_port import ApiPort
 from cluster.engine.host.assignments import Duties
@@ -301,7 +302,7 @@ class NodeCore:
         server.masters.view_of = partial(view_of, topology, handler, self._parts)
         resp = partial(RespDoor, server, pool)
         return Gateway(
-            self.router, config.limits, self._loop, new_door=flo, serial_doors={FIRST_BYTE: resp}
+            self.router, config.limits, self._loop, new_door=flo, serial_doors={RESP: resp}
         )
 
     async def _listen(self) -> None:

@@ -9,6 +9,7 @@ from cluster.doors.client_requests import SERIAL_BYTES, ClientRequests
 from cluster.doors.connection import Seen, address_of, enter, has_hung_up, has_send_queue, tune
 from cluster.doors.door import Received, Replied
 from cluster.doors.presence import SILENCE_MAX_S
+from cluster.doors.protocols import FIRST_LINE_S, FLO, likely_protocol_of, protocol_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -35,6 +36,9 @@ class ClientConnection(asyncio.BufferedProtocol):
     __slots__ = (
         "_answers",
         "_closing",
+        "_first_line",
+        "_first_line_at",
+        "_first_line_timer",
         "_gateway",
         "_has_sent",
         "_intake",
@@ -63,7 +67,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         only: "Door | None" = None,
         flo: "Door | None" = None,
     ) -> None:
-        """With `new_door` or `only` the protocol is settled, else the first byte selects it.
+        """With `new_door` or `only` the protocol is settled, else the first bytes select it.
         `flo` replaces the gateway's door for Flo's protocol."""
         self._gateway, self._own = gateway, caller
         self._intake, self._read_buffer = gateway.intake, gateway.read_buffer
@@ -71,8 +75,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._pusher = None if new_door is None else new_door(self)
         door = self._pusher or only or flo or gateway.new_door(gateway.limits)
         self._requests = ClientRequests(door)
-        self._is_fixed = only is not None
+        self._is_fixed = only is not None or not (gateway.serial_doors or gateway.successors)
         self._is_new = new_door is None
+        self._first_line = b""
+        """What has arrived, while it does not show the protocol."""
+        self._first_line_at = 0.0
+        self._first_line_timer: asyncio.TimerHandle | None = None
         self._has_sent = False
         """Since the stall time began."""
         self._refusal: Refusal | None = None
@@ -126,6 +134,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._lost = True
+        self._end_first_line()
         self._drop_requests()
         self._answers.lose()
         self.caller.leave()
@@ -149,20 +158,8 @@ class ClientConnection(asyncio.BufferedProtocol):
     def received(self, data: bytes) -> None:
         """Handles bytes from the client."""
         if self._is_new and data:
-            self._is_new = False
-            first = -1 if self._is_fixed else data[0]
-            new_door = self._gateway.serial_doors.get(first)
-            if new_door is not None:
-                self._requests.door = self._requests.serial = new_door(self)
-            successor = self._gateway.successors.get(first)
-            if self._refusal is not None:
-                self._tell_refusal(None if successor is None else successor.refuse)
-                return
-            if successor is not None:
-                self.caller.leave()
-                successor.take_over(self, self._transport, data)
-                return
-            self.caller.speaks(self._requests.door.introduce().protocol)
+            self._add_to_first_line(data)
+            return
         requests = self._requests
         serial = requests.serial
         if serial is not None and not self._answers.unanswered and not requests.are_pending:
@@ -170,6 +167,46 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._has_sent = True
         requests.add(data)
         self._go_on()
+
+    def _add_to_first_line(self, data: bytes) -> None:
+        self._first_line += data
+        protocol = FLO if self._is_fixed else protocol_of(self._first_line)
+        if protocol is not None:
+            self._begin(protocol)
+        elif self._refusal is not None:
+            self._guess_protocol()
+        elif self._first_line_timer is None:
+            loop = self._gateway.loop
+            self._first_line_timer = loop.call_later(FIRST_LINE_S, self._guess_protocol)
+            self._first_line_at = loop.time()
+
+    def _guess_protocol(self) -> None:
+        if not self._closing:
+            self._begin(likely_protocol_of(self._first_line))
+
+    def _end_first_line(self) -> None:
+        if self._first_line_timer is not None:
+            self._first_line_timer.cancel()
+        self._first_line, self._first_line_timer = b"", None
+
+    def _begin(self, protocol: str) -> None:
+        gateway, data = self._gateway, self._first_line
+        has_waited = self._first_line_timer is not None
+        self._is_new = False
+        self._end_first_line()
+        new_door = gateway.serial_doors.get(protocol)
+        if new_door is not None:
+            self._requests.door = self._requests.serial = new_door(self)
+        successor = gateway.successors.get(protocol)
+        if self._refusal is not None:
+            self._tell_refusal(None if successor is None else successor.refuse)
+        elif successor is not None:
+            self.caller.leave()
+            waited_s = gateway.loop.time() - self._first_line_at if has_waited else 0.0
+            successor.take_over(self, self._transport, data, waited_s)
+        else:
+            self.caller.speaks(self._requests.door.introduce().protocol)
+            self.received(data)
 
     def eof_received(self) -> bool:
         """Keeps the connection until everything is answered: the client may only have stopped

@@ -66,8 +66,10 @@ class Connection(Protocol):
 class Successor(Protocol):
     """A protocol that takes a connection over, since it does its own I/O: HTTP."""
 
-    def take_over(self, former: Connection, transport: asyncio.Transport, data: bytes) -> None:
-        """`data` is what the client has sent so far."""
+    def take_over(
+        self, former: Connection, transport: asyncio.Transport, data: bytes, waited_s: float
+    ) -> None:
+        """`data` is what the client has sent so far, which took it `waited_s`."""
         ...
 
     def refuse(self, refusal: Refusal) -> bytes:

@@ -41,12 +41,12 @@ class Gateway:
         loop: asyncio.AbstractEventLoop,
         *,
         new_door: "Callable[[Limits], Door]" = FloDoor,
-        serial_doors: "dict[int, Callable[[Link], SerialDoor]] | None" = None,
+        serial_doors: "dict[str, Callable[[Link], SerialDoor]] | None" = None,
     ) -> None:
-        """`serial_doors`: further protocols, by the first byte that their clients send."""
+        """`serial_doors`: further protocols, by their names in `protocols`."""
         self.serial_doors = serial_doors or {}
-        self.successors: dict[int, Successor] = {}
-        """Protocols with connections of their own, also by the first byte."""
+        self.successors: dict[str, Successor] = {}
+        """Protocols with connections of their own, also by their names."""
         self.router = router
         self.new_door = new_door
         self.limits = limits

@@ -58,7 +58,7 @@ class PlainDoor:
     def receive(self, data: bytes) -> list[Received | Replied]:
         if self._is_new and data:
             self._is_new = False
-            refusal = not_flo(data[0])
+            refusal = not_flo(data)
             if refusal:
                 return [Replied(refusal, "")]
         items = self._flo.receive(data)

@@ -6,13 +6,11 @@ from cluster.config.limits import Limits
 from cluster.doors.door import Received
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.http.heads import problem
+from cluster.doors.protocols import HTTP, RESP, likely_protocol_of
 from cluster.gate.refusals import malformed
 from flo.wire.messages.access import Auth
 from flo.wire.status import Ran, Reason, Refusal, Status
 
-_HTTP: Final = b"CDGHOPT"
-"""The first bytes of the methods."""
-_RESP: Final = 42
 FLO_ALONE: Final = (
     "this address (plain_listen) serves Flo's binary protocol alone, without TLS:"
     " connect to the node's main address, over TLS"
@@ -21,10 +19,10 @@ FLO_ALONE: Final = (
 
 def needs_tls(start: bytes) -> bytes:
     """For a plain client at the address with TLS, by the start of what it has sent."""
-    first_byte, text = start[0], "this address speaks TLS alone: connect with"
-    if first_byte in _HTTP:
+    protocol, text = likely_protocol_of(start), "this address speaks TLS alone: connect with"
+    if protocol == HTTP:
         return problem(400, "wrong_port", f"{text} https:// or wss://")
-    if first_byte == _RESP:
+    if protocol == RESP:
         return f"-ERR {text} rediss:// or --tls\r\n".encode()
     text = f"{text} flos:// or --tls, or to the node's plain_listen"
     refusal, door = malformed(text), FloDoor(Limits())
@@ -37,8 +35,9 @@ def needs_tls(start: bytes) -> bytes:
     return door.refuse(refusal)
 
 
-def not_flo(first_byte: int) -> bytes:
+def not_flo(start: bytes) -> bytes:
     """For a client at `plain_listen`; empty unless it speaks HTTP or RESP."""
-    if first_byte in _HTTP:
+    protocol = likely_protocol_of(start)
+    if protocol == HTTP:
         return problem(400, "wrong_port", FLO_ALONE)
-    return f"-ERR {FLO_ALONE}\r\n".encode() if first_byte == _RESP else b""
+    return f"-ERR {FLO_ALONE}\r\n".encode() if protocol == RESP else b""

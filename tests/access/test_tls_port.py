@@ -153,6 +153,12 @@ async def test_a_refused_client_reads_why_although_it_still_sends(tmp_path, new_
             assert b"too many connections" in await asyncio.to_thread(send_much, resp("PING"))
 
 
+async def test_inline_commands(tmp_path):
+    async with served(tmp_path) as node:
+        said = await answer_to(node.port, b"PING\r\nGET /a\nQUIT\n", ssl=node.context)
+        assert said == b"+PONG\r\n$-1\r\n+OK\r\n"
+
+
 async def test_damaged_records_end_the_connection(tmp_path):
     async with served(tmp_path) as node:
         with await asyncio.to_thread(blocking, node) as connection:
@@ -166,10 +172,9 @@ async def test_a_plain_client_is_told_in_its_protocol_and_logged_once(tmp_path, 
         head, _, body = (await answer_to(node.port, GET % (b"a", b""))).partition(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 400")
         assert "https://" in json.loads(body)["detail"]
-        assert (await answer_to(node.port, resp("PING"))).startswith(
-            b"-ERR this address speaks TLS"
-        )
-        assert b"flos://" in await answer_to(node.port, b"anything")
+        for ping in (resp("PING"), b"PING\r\n"):
+            assert (await answer_to(node.port, ping)).startswith(b"-ERR this address speaks TLS")
+        assert b"flos://" in await answer_to(node.port, b"\x01anything")
         for key in (None, ROOT_KEY):
             # With this timeout, a client that tried again would outlast the test.
             with pytest.raises(FloError, match="speaks TLS alone: connect with flos://"):

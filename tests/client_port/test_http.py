@@ -69,7 +69,7 @@ async def test_a_connection_ends_when_its_client_says_so(node):
 
 
 WRONG = (
-    (b"PING\r\n", 400, "no HTTP/1.1 request"),
+    (b"PING / HTTP/1.1\r\n", 400, "no HTTP/1.1 request"),
     (b"GET /health HTTP/1.1\n\n", 400, "no HTTP/1.1 request"),
     (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 400, "no HTTP/1.1 request"),
     (b"GET /health HTTP/2.0\r\n\r\n", 505, "use HTTP/1.1"),

@@ -221,7 +221,7 @@ def test_a_client_that_sends_garbage_is_cut_off_and_nobody_else(tmp_path: Path) 
     with LocalCluster(nodes=1, partitions=1, parent_dir=tmp_path, keep=True) as cluster:
         port = cluster.client_ports[1]
         for garbage, start in (
-            (b"GET nowhere\r\n\r\n", b"HTTP/1.1 400"),
+            (b"GET nowhere HTTP/1.1\r\n\r\n", b"HTTP/1.1 400"),
             (bytes(range(256)) * 64, MAGIC),
             (MAGIC + b"\xff" * 60, MAGIC),
         ):

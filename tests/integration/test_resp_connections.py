@@ -89,7 +89,7 @@ async def test_a_client_that_never_reads_is_stopped_and_disconnected(connect):
         (b"*1048577\r\n", b"invalid multibulk length"),
         (b"*" + b"0" * 100, b"invalid multibulk length"),
         (b"*1\r\n*1\r\n", b"expected '$', got '*'"),
-        (b"PING\r\n", b"expected '*', got 'P'"),
+        (b'ECHO "a\r\n', b"unbalanced quotes in request"),
     ],
     ids=range(5),
 )

@@ -177,7 +177,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._cut_off("sent a request too slowly while others had to wait for it")
 
     def _read_request(self) -> None:
-        reader, loop = self.reader, self._gateway.loop
+        reader = self.reader
         had_head = reader.has_head
         try:
             request = reader.next_request()
@@ -192,8 +192,11 @@ class HttpConnection(asyncio.BufferedProtocol):
             if not had_head:
                 self._site.check_head(self, reader.request)
         elif reader.head_bytes and not self._is_in_head:
-            self._is_in_head = True
-            self._deadline = loop.time() + HEAD_S
+            self.expect_head()
+
+    def expect_head(self, waited_s: float = 0.0) -> None:
+        self._is_in_head = True
+        self._deadline = self._gateway.loop.time() + HEAD_S - waited_s
 
     def ask_for_body(self) -> None:
         if self.reader.request.expects_continue and self.reader.request.version == "1.1":

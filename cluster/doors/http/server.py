@@ -12,6 +12,7 @@ from cluster.doors.http.exchange import Exchange
 from cluster.doors.http.heads import problem
 from cluster.doors.http.visitor import AsVisitor
 from cluster.doors.local_channel import LocalConnector
+from cluster.doors.protocols import HTTP
 from cluster.gate.refusals import STOPPING
 from flo._rpc.endpoints import Endpoint
 from flo.client import FloClient
@@ -26,8 +27,6 @@ if TYPE_CHECKING:
     from flo.web._node import Connected, HostMachine, Sample
     from flo.wire.status import Refusal
 
-FIRST_BYTES = b"CDGHOPT"
-"""Of the methods: CONNECT, DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT and TRACE."""
 LOOK_S = 1.0
 _MODULES = ("flo.web", "cluster.doors.websocket.door", "cluster.doors.websocket.handshake")
 _HERE = Endpoint("localhost", 9000)
@@ -78,15 +77,19 @@ class HttpServer:
                 _HERE, runner, limits, partition_count=config.partition_count, door="http"
             ),
         )
-        gateway.successors.update(dict.fromkeys(FIRST_BYTES, self))
+        gateway.successors[HTTP] = self
 
-    def take_over(self, former: "Connection", transport: asyncio.Transport, data: bytes) -> None:
+    def take_over(
+        self, former: "Connection", transport: asyncio.Transport, data: bytes, waited_s: float
+    ) -> None:
         connection = HttpConnection(self._gateway, self, transport)
         self._gateway.replace(former, connection)
         self._connections.add(connection)
         transport.set_protocol(connection)
         if self._timer is None:
             self._look()
+        if waited_s:
+            connection.expect_head(waited_s)
         connection.received(data)
 
     def refuse(self, refusal: "Refusal") -> bytes:

@@ -35,8 +35,6 @@ if TYPE_CHECKING:
     from cluster.gate.ask import Ask
     from cluster.primitives.redis.command import Command, Words
 
-FIRST_BYTE: Final = 42
-"""A star."""
 BATCH_COMMANDS_MAX: Final = 512
 BATCH_BYTES_MAX: Final = 256 << 10
 """Of one request, unless it has a single command."""

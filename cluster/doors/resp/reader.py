@@ -1,9 +1,10 @@
-"""Parses RESP requests: arrays of bulk strings."""
+"""Parses RESP requests: arrays of bulk strings, and inline commands between them."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from cluster.doors.resp.inline import ProtocolError, read_inline
 from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.redis.replies import shown, too_long
 
@@ -41,10 +42,6 @@ class Fault(NamedTuple):
 
     text: str
     is_fatal: bool
-
-
-class _ProtocolError(Exception):
-    pass
 
 
 class Reader:
@@ -117,7 +114,7 @@ class Reader:
             data, self._rest = bytes(self._rest), None
         try:
             at = self._parse(data)
-        except _ProtocolError as error:
+        except ProtocolError as error:
             self._is_over = True
             self._words, self._nbytes = [], 0
             self._found.append(Fault(f"ERR Protocol error: {error}", True))
@@ -136,11 +133,16 @@ class Reader:
                     self._length -= skipped
                     return at + skipped
                 if data[end] != _CR or data[end + 1] != _LF:
-                    raise _ProtocolError("a bulk string does not end after its length")
+                    raise ProtocolError("a bulk string does not end after its length")
                 self._end_word(data[at:end])
                 at = end + 2
-            elif not self._left and (data[at] == _CR or data[at] == _LF):
-                at += 1  # `redis-cli --pipe` sends an empty line.
+            elif not self._left and data[at] != _STAR:
+                words, end = read_inline(data, at)
+                if not end:
+                    return at
+                at = end
+                if words:
+                    self._found.append(words)
             else:
                 end = self._read_line(data, at)
                 if not end:
@@ -154,10 +156,8 @@ class Reader:
 
     def _read_line(self, data: bytes, start: int) -> int:
         """Sets `_number`; returns where the line ends, or 0 if it is incomplete."""
-        expected = _DOLLAR if self._left else _STAR
-        if data[start] != expected:
-            got = shown(data[start : start + 1])
-            raise _ProtocolError(f"expected '{chr(expected)}', got '{got}'")
+        if self._left and data[start] != _DOLLAR:
+            raise ProtocolError(f"expected '$', got '{shown(data[start : start + 1])}'")
         at, size, number = start + 1, len(data), 0
         is_negative = not self._left and at < size and data[at] == 45
         first = at = at + 1 if is_negative else at
@@ -168,9 +168,7 @@ class Reader:
             return 0
         most = BULK_BYTES_MAX if self._left else ARRAY_MAX
         if at == first or data[at] != _CR or data[at + 1] != _LF or number > most:
-            raise _ProtocolError(
-                "invalid bulk length" if self._left else "invalid multibulk length"
-            )
+            raise ProtocolError("invalid bulk length" if self._left else "invalid multibulk length")
         self._number = 0 if is_negative else number
         return at + 2
 
