@@ -298,7 +298,7 @@ class NodeCore:
         pool = Pool(self.router, self._loop.call_soon)
         server = Server(config, self._clock, SystemRandom(), self._parts.broadcast)
         server.voter_count = lambda: min([len(each) for each in topology.replicas])
-        server.cursors.share(handler.calls)
+        server.cursors = self._parts.cursors
         server.masters.view_of = partial(view_of, topology, handler, self._parts)
         resp = partial(RespDoor, server, pool)
         return Gateway(

@@ -31,6 +31,7 @@ from cluster.primitives.runs.posts import POSTED
 from cluster.raft.types import GroupConfig
 from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import Forwarding
+from cluster.routing.kept_cursors import KeptCursors
 from cluster.services.access import Access, gate_of
 from cluster.services.access_calls import AccessCalls
 from cluster.services.router import Router
@@ -287,10 +288,11 @@ class Assembly:
             access=self.access,
             on_control=self._join_control,
         )
+        self.cursors = KeptCursors(config.node_id, devices.rng, self._handler.calls)
         self.router = Router(
             self.dispatcher,
             partition_count=self._topology.partition_count,
-            cursors=ScanCursors(config.node_id, devices.clock, devices.rng),
+            cursors=ScanCursors(self.cursors),
             describe=self.describe,
             rng=devices.rng,
             limits=config.limits,

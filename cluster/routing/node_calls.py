@@ -1,4 +1,4 @@
-"""Asks one other node about what it alone keeps, outside the log and at most once."""
+"""Asks or tells other nodes what is kept in memory, outside the log and at most once."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ CURSOR: Final = 1
 ISSUES: Final = 2
 METRICS: Final = 3
 HAND_OVER: Final = 4
+NEW_CURSOR: Final = 5
 """Subjects."""
 
 ANSWER_BYTES_MAX: Final = 8 << 20
@@ -56,6 +57,15 @@ class NodeCalls:
             return False
         self._open[self._called] = node, self._clock.monotonic() + timeout_s, on_answer
         return True
+
+    def tell_all(self, subject: int, parts: Parts) -> None:
+        """Awaits no answers: no call has the number 0."""
+        packed = pack(parts)
+        for node in self.peers():
+            self._send(node, [CALL, 0, subject, packed])
+
+    def peers(self) -> list[NodeId]:
+        return list(self._links)
 
     def tick(self, now: float) -> None:
         if self._open:

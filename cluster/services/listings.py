@@ -5,13 +5,11 @@ from __future__ import annotations
 import heapq
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from cluster.gate.refusals import malformed
 from cluster.primitives.queue.operations import to_summary as to_queue
 from cluster.primitives.queue.queries import QUEUE_LIST
 from cluster.primitives.stream.operations import to_summary as to_stream
 from cluster.primitives.stream.queries import STREAM_LIST
 from cluster.routing.gather import Gather
-from cluster.services.scan_cursors import CursorError, ScanCursors
 from flo.wire.messages.queue import QueueList, QueueListing
 from flo.wire.messages.stream import StreamList, StreamListing
 
@@ -22,6 +20,7 @@ if TYPE_CHECKING:
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import Answer
     from cluster.routing.dispatch import Dispatcher
+    from cluster.services.scan_cursors import ScanCursors
     from cluster.util.byte_budget import Room
 
 _LIMIT_DEFAULT = 100
@@ -80,23 +79,21 @@ class Listings:
             cursor = None if last is None else self._cursors.make(body.namespace, last, most)
             answer(cast("list[Numbered]", entries), cursor)
 
-        try:
-            after = self._cursors.resolve(body.namespace, body.cursor)
-        except CursorError as error:
-            done(malformed(str(error)))
-            return
-        bytes_max = min(self._bytes_max, ask.asker.answer_bytes_max)
-        args = (body.namespace, body.prefix, after, limit)
-        gather = Gather(
-            self._partition_count,
-            self._room,
-            lambda results: gathered(*merge(list(results.values()), limit, bytes_max)),
-            done,
-        )
-        for partition in range(self._partition_count):
-            slot = gather.slot(partition)
-            self._dispatcher.read(partition, code, args, ask.context, slot)
-        gather.start()
+        def ask_all(after: bytes) -> None:
+            bytes_max = min(self._bytes_max, ask.asker.answer_bytes_max)
+            args = (body.namespace, body.prefix, after, limit)
+            gather = Gather(
+                self._partition_count,
+                self._room,
+                lambda results: gathered(*merge(list(results.values()), limit, bytes_max)),
+                done,
+            )
+            for partition in range(self._partition_count):
+                slot = gather.slot(partition)
+                self._dispatcher.read(partition, code, args, ask.context, slot)
+            gather.start()
+
+        self._cursors.resolve(body.namespace, body.cursor, ask_all, done)
 
 
 def merge(results: list[tuple[object, ...]], limit: int, max_bytes: int) -> Page:

@@ -5,10 +5,8 @@ from __future__ import annotations
 import heapq
 from typing import TYPE_CHECKING, cast
 
-from cluster.gate.refusals import malformed
 from cluster.primitives.kv.queries import SCAN
 from cluster.routing.gather import Gather
-from cluster.services.scan_cursors import CursorError, ScanCursors
 from flo.wire.messages import core as wire
 
 if TYPE_CHECKING:
@@ -18,6 +16,7 @@ if TYPE_CHECKING:
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import DoneCallback
     from cluster.routing.dispatch import Dispatcher
+    from cluster.services.scan_cursors import ScanCursors
     from cluster.util.byte_budget import Room
 
 
@@ -43,11 +42,12 @@ class Scans:
         """Answers with one page. While partitions return only expired keys, it asks them again, so
         only the last page may be empty."""
         body = cast(wire.KvScan, ask.body)
-        try:
-            after = self._cursors.resolve(body.namespace, body.cursor)
-        except CursorError as error:
-            done(malformed(str(error)))
-            return
+        self._cursors.resolve(
+            body.namespace, body.cursor, lambda after: self._scan_after(ask, after, done), done
+        )
+
+    def _scan_after(self, ask: Ask, after: bytes, done: DoneCallback) -> None:
+        body = cast(wire.KvScan, ask.body)
         limit = body.limit or _LIMIT_DEFAULT
         bytes_max = min(self._bytes_max, ask.asker.answer_bytes_max)
         asking = False

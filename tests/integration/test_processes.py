@@ -139,7 +139,7 @@ def check_a_scan_that_changes_its_member(machine):
     assert sorted(found) == sorted(keys)
     assert len(cursors) > 3
     unknown = str(int(cursors[1]) ^ 1 << 50)
-    assert redis(ports[0], "SCAN", unknown)[0].startswith("-ERR invalid cursor")
+    assert redis(ports[0], "SCAN", unknown, "COUNT", "5")[1:] == found[:5]
 
 
 def check_that_members_use_no_tcp(machine):

@@ -60,9 +60,9 @@ DIFFERENCES = {
         ("ZADD z 1 a; ZRANDMEMBER z -2000001", "-ERR too many elements"),
         (f"MULTI; {'INCRBYFLOAT a 1e-4900;' * 480} EXEC", "-ERR not run: too much data"),
     ],
-    "a cursor of SCAN names a position that a node keeps": [
+    "a cursor of SCAN names a position that the nodes keep": [
         ("SCAN ''", "-ERR invalid cursor"),
-        ("SCAN 12345", "-ERR invalid cursor"),
+        ("SCAN 18446744073709551615", "-ERR invalid cursor"),
     ],
     "there are no HELP subcommands": [
         ("CLIENT X", "-ERR unknown subcommand 'X'. Try COMMAND DOCS"),

@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.burst import Burst
-from cluster.doors.resp.cursors import Cursors
 from cluster.doors.resp.masters import Masters
 from cluster.doors.resp.subscriptions import Subscriptions
 from cluster.primitives.redis.replies import CommandError, shown
 from cluster.primitives.redis.running import homes
 from cluster.routing.broadcast import Broadcast
+from cluster.routing.kept_cursors import KeptCursors
+from cluster.routing.node_calls import NodeCalls
 from flo.wire.messages.redis import DATABASES, RESP3, TAGGED
 from flo.wire.routing import partition_of
 
@@ -73,7 +74,8 @@ class Server:
         self.masters = Masters(config)
         self.clock = clock
         self.rng = rng
-        self.cursors = Cursors(config.node_id, clock, rng)
+        self.cursors = KeptCursors(config.node_id, rng, NodeCalls(clock))
+        """A node sets those that it shares with its peers."""
         named = {number: name.encode() for number, name in config.redis_databases}
         self.databases = [
             Space(named.get(number, namespace), config.partition_count)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.doors.resp.cursors import Place
 from cluster.doors.resp.scripts import EVERYWHERE
 from cluster.doors.resp.steps import RefusedError, request, values_of
 from cluster.primitives.redis.limits import LARGE
@@ -19,13 +18,13 @@ from cluster.primitives.redis.replies import (
     null,
     wrong_arity,
 )
+from cluster.routing.kept_cursors import RESTARTS_MAX, Place, restarts_of
 from flo.wire.status import Ran, Refusal
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client, Space
     from cluster.doors.resp.steps import Serve, Steps
     from cluster.primitives.redis.command import Words
-    from cluster.routing.node_calls import Parts
 
 _LARGE_PAGES: Final[Words] = (b"COUNT", b"%d" % PAGE_ROWS_MAX)
 
@@ -93,16 +92,24 @@ def _scan(client: Client, words: Words) -> Steps[bytes]:
     cursor, cursors = to_cursor(words[1]), client.server.cursors
     count = ScanOptions(words[2:], has_type=True).count
     pages = _Pages(client.space, words[2:])
+    restarts = restarts_of(cursor)
     if cursor:
-        answers: list[Parts] = []
-        if cursors.ask_keeper(cursor, answers, client.wake):
+        if cursors.fetch(cursor, client.wake):
             yield []
-        pages.place = cursors.resolve(cursor, client.space.namespace, answers[0] if answers else ())
+        place, space = cursors.find(cursor), client.space
+        if place is None:
+            restarts += 1  # SCAN may return a key twice, but it must end.
+        elif place.namespace == space.namespace and place.partition in space.partitions:
+            pages.place = place
+        else:
+            raise CommandError("ERR invalid cursor: it is of another database; start with 0")
+        if restarts > RESTARTS_MAX:
+            raise CommandError("ERR invalid cursor: no node knows it; start the scan again with 0")
     keys = yield from pages.read()
     while pages.place is not None and not pages.place.after and len(keys) < count:
         more = yield from pages.read()
         keys += more
-    cursor = 0 if pages.place is None else cursors.make(pages.place)
+    cursor = 0 if pages.place is None else cursors.make(pages.place, restarts)
     return array([bulk(b"%d" % cursor), bulks(keys)])
 
 

@@ -20,6 +20,7 @@ class Connection:
         self.cluster, self.router = cluster, cluster.nodes[node].router
         self.caller = Gate().enter("resp", Origin("127.0.0.1"))
         server = Server(NodeConfig("unused", partition_count=4), cluster.clock, Random(0))
+        server.cursors = cluster.nodes[node].parts.cursors
         self.door = RespDoor(server, self.router, self)
         self.replies, self.call, self.is_gone = [], None, False
 

@@ -14,12 +14,13 @@ from cluster.control.devices import Devices
 from cluster.control.topology import Topology
 from cluster.doors.flo_door import V1, V2
 from cluster.gate.ask import Ask
-from cluster.levels import NEWEST, encode_level
+from cluster.levels import MACHINES, NEWEST, encode_level
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.partition.replica import Replica
 from cluster.primitives.operation import Answer
 from cluster.primitives.table import new_machine
 from cluster.raft.types import NodeId
+from cluster.routing.node_calls import CALL, CALL_ANSWER
 from cluster.services.relay import Blocked
 from cluster.state.checksum import seal
 from cluster.state.machine import LEVEL_KEY
@@ -143,7 +144,9 @@ class SmallNode:
         parts = Assembly(config, topology, data, devices, handler, on_failure=_fail)
         self.partitions, self.turns, self.storing = parts.partitions, parts.turns, parts.storing
         self.forwarding, self.dispatcher = parts.forwarding, parts.dispatcher
-        self.parts, self.postman = parts, parts.postman
+        self.parts, self.postman, self.calls = parts, parts.postman, handler.calls
+        for other in set(cluster.node_ids) - {node_id}:
+            self.calls.connected(other, MACHINES)
         self.router, self.request_turn = parts.router, parts.request_turn
         for partition in self.partitions.values():
             self.turns.request(partition)
@@ -208,7 +211,9 @@ class SmallCluster:
         """Delivers a message, or runs what the nodes have to do; false when nothing is left."""
         if self.on_wire:
             sender, receiver, message = self.on_wire.popleft()
-            self.nodes[receiver].forwarding.receive(sender, message)
+            node = self.nodes[receiver]
+            part = node.calls if message[0] in (CALL, CALL_ANSWER) else node.forwarding
+            part.receive(sender, message)
             return True
         busy = False
         for node in self.nodes.values():

@@ -7,14 +7,13 @@ import pytest
 from cluster.config.node import NodeConfig
 from cluster.doors.door import Replied
 from cluster.doors.resp.client import Server
-from cluster.doors.resp.cursors import KEPT_MAX, KEPT_S, Cursors, Place
 from cluster.doors.resp.door import RespDoor
 from cluster.doors.resp.errors import not_served
 from cluster.doors.resp.table import GROUPS
 from cluster.gate import refusals
 from cluster.gate.callers import Origin
 from cluster.gate.gate import Gate
-from cluster.primitives.redis.replies import CommandError, bulks
+from cluster.primitives.redis.replies import bulks
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.core import KvGet
 from flo.wire.messages.redis import RedisRead, RedisReplies, RedisWrite
@@ -170,19 +169,6 @@ def test_randomkey_reaches_all_of_many_keys(send):
     keys = [f"user:{number}" for number in range(40)]
     send(*(f"SET {key} 1" for key in keys))
     assert set(send(*["RANDOMKEY"] * 2500)) == {key.encode() for key in keys}
-
-
-def test_a_cursor_outlasts_other_scans_but_not_its_time(send):
-    clock, place = send.cluster.clock, Place(b"redis0", 0, b"k")
-    cursors = Cursors(1, clock, Random(0))
-    slow = cursors.make(place)
-    for _ in range(KEPT_MAX + 1):
-        cursors.resolve(cursors.make(place), b"redis0")
-    assert 0 < slow < 2**53
-    assert cursors.resolve(slow, b"redis0") == cursors.resolve(slow, b"redis0") == place
-    clock.advance(KEPT_S + 1)
-    with pytest.raises(CommandError, match="start the scan again"):
-        cursors.resolve(slow, b"redis0")
 
 
 def test_commands_that_are_not_served_name_a_remedy(send):

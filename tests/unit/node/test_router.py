@@ -529,7 +529,7 @@ def test_a_v1_cursor_of_a_long_key_continues_at_every_node(cluster: SmallCluster
     assert [entry.key for entry in (*page.entries, *rest.entries)] == LONG_KEYS
 
 
-def test_a_v2_cursor_of_a_long_key_continues_at_its_node(cluster: SmallCluster) -> None:
+def test_a_v2_cursor_of_a_long_key_continues_at_every_node(cluster: SmallCluster) -> None:
     for key in LONG_KEYS:
         cluster.run(KvPut(NS, key, b"v"))
     found: list[bytes] = []
@@ -543,7 +543,7 @@ def test_a_v2_cursor_of_a_long_key_continues_at_its_node(cluster: SmallCluster) 
         cursor = page.cursor
         assert len(cursor) <= 64
         elsewhere = cluster.run(KvScan(NS, b"", 2, cursor), node=2, revision=2)
-        assert refusal(elsewhere) == (Reason.MALFORMED, Ran.NO)
+        assert [entry.key for entry in elsewhere.entries] == LONG_KEYS[len(found) :][:2]
     assert found == LONG_KEYS
 
 

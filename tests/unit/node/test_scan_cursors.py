@@ -1,81 +1,151 @@
-"""Cursors contain the last key, or an id for it."""
+"""Cursors of both protocols hold at any node, whatever happens to the one that issued them."""
 
 from random import Random
 
 import pytest
 
-from cluster.services.scan_cursors import KEPT_MAX, KEPT_S, CursorError, ScanCursors
-from flo.wire.limits import (
-    KEY_WITH_NAMESPACE_BYTES_MAX,
-    V1_CURSOR_BYTES_MAX,
-    V2_CURSOR_BYTES_MAX,
+from cluster.levels import MACHINES
+from cluster.routing import kept_cursors
+from cluster.routing.kept_cursors import RESTARTS_MAX, Place
+from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX, V2_CURSOR_BYTES_MAX
+from flo.wire.messages.core import KvPut, KvScan
+from flo.wire.status import Reason
+from tests.unit.node.resp_kit import Connection
+from tests.unit.node.small_cluster import SmallCluster
+
+DOORS = (2, 3, 4)
+"""Node 1 has the data, so the others can fail."""
+
+
+class Client(Connection):
+    def send(self, command, *, needs_room=None):
+        if needs_room is None:
+            return super().send(command)
+        self._note(command)  # From a door that has asked other nodes.
+        self._run(b"")
+        return True
+
+
+@pytest.fixture
+def cluster():
+    return SmallCluster(owners=(1, 1, 1, 1), nodes=(1, *DOORS))
+
+
+def stop(cluster, *nodes):
+    """They lose their cursors and their links."""
+    for node in nodes:
+        cursors = cluster.nodes[node].parts.cursors
+        cursors._fresh.clear()
+        cursors._used.clear()
+        for other in cluster.nodes.keys() - {node}:
+            cluster.nodes[other].calls.disconnected(node)
+            cluster.nodes[node].calls.disconnected(other)
+
+
+def start(cluster, *nodes):
+    for node in nodes:
+        for other in cluster.nodes.keys() - {node}:
+            cluster.nodes[other].calls.connected(node, MACHINES)
+            cluster.nodes[node].calls.connected(other, MACHINES)
+
+
+@pytest.mark.parametrize("space", ["0", "default"])
+@pytest.mark.parametrize("seed", range(4))
+def test_a_scan_repeats_nothing_while_nodes_restart_and_its_keys_go(cluster, space, seed):
+    rng, clients = Random(seed), {node: Client(cluster, node) for node in DOORS}
+    for client in clients.values():
+        client(f"SELECT {space}")
+    keys = [f"{'k' * 70}{number}" for number in range(40)]
+    clients[2](f"MSET {' v '.join(keys)} v")
+    found, cursor, down = [], b"0", 0
+    while not found or cursor != b"0":
+        node = rng.choice([each for each in DOORS if each != down])
+        cursor, page = clients[node](f"SCAN {cursor.decode()} COUNT 3")
+        assert int(cursor) < 2**53
+        found += [each.decode() for each in page]
+        if page and rng.random() < 0.5:
+            clients[node](f"DEL {found[-1]}")
+        start(cluster, *[down] * (down > 0))
+        down = rng.choice((0, node, rng.choice(DOORS)))
+        stop(cluster, *[down] * (down > 0))
+    assert sorted(found) == sorted(keys)
+
+
+def test_a_cursor_that_all_have_lost_begins_again_but_not_for_ever(cluster):
+    client = Client(cluster, 2)
+    client("MSET a 1 b 1 c 1")
+    cursor, _ = client("SCAN 0 COUNT 1")
+    for _ in range(RESTARTS_MAX + 1):
+        cursor, page = client(f"SCAN {cursor.decode()} COUNT 1")
+        assert page == [b"b"]
+        stop(cluster, *cluster.nodes)
+        start(cluster, *cluster.nodes)
+        reply = client(f"SCAN {cursor.decode()} COUNT 1")
+        if isinstance(reply, list):
+            cursor, page = reply
+            assert page == [b"a"]
+    assert "start the scan again" in reply.message
+
+
+def test_a_cursor_stays_in_its_database(cluster):
+    client = Client(cluster, 2)
+    cursor, _ = client("MSET a 1 b 1", "SCAN 0 COUNT 1")
+    assert "another database" in client("SELECT 1", f"SCAN {cursor.decode()}").message
+
+
+@pytest.mark.parametrize(
+    ("add", "scan"), [("HSET k {0} 1", "HSCAN"), ("SADD k {0}", "SSCAN"), ("ZADD k 1 {0}", "ZSCAN")]
 )
-from tests.unit.node.kit import ManualClock
-
-V1, V2 = V1_CURSOR_BYTES_MAX, V2_CURSOR_BYTES_MAX
-V2_KEY_BYTES_MAX = V2 - 1
-LONG = b"x" * (V2_KEY_BYTES_MAX + 1)
-LONGEST = b"x" * KEY_WITH_NAMESPACE_BYTES_MAX
-
-
-def cursors(node_id: int = 1, *, clock: ManualClock | None = None, seed: int = 1) -> ScanCursors:
-    return ScanCursors(node_id, clock or ManualClock(), Random(seed))
-
-
-@pytest.mark.parametrize("key", [b"a", b"x" * V2_KEY_BYTES_MAX, LONG, LONGEST, b"n\x00\xff"])
-def test_a_cursor_leads_back_to_its_key(key: bytes) -> None:
-    kept = cursors()
-    for bytes_max in (V1, V2):
-        cursor = kept.make(b"shop", key, bytes_max)
-        assert len(cursor) <= bytes_max
-        assert kept.resolve(b"shop", cursor) == key
+def test_no_node_keeps_the_cursors_of_collections(cluster, add, scan):
+    clients, members = [Client(cluster, node) for node in DOORS], [f"m{n}" for n in range(140)]
+    clients[0](*map(add.format, members))
+    found, cursors = [], [b"0"]
+    while not found or cursors[-1] != b"0":
+        stop(cluster, *cluster.nodes)
+        cursor, page = clients[len(cursors) % 3](f"{scan} k {cursors[-1].decode()} COUNT 30")
+        cursors.append(cursor)
+        found += [each.decode() for each in page if each != b"1"]
+    assert sorted(found) == sorted(members)
+    assert len(cursors) > 3
+    assert max(map(int, cursors)) < 2**53
 
 
-@pytest.mark.parametrize(("bytes_max", "key"), [(V1, b"key"), (V1, LONGEST), (V2, b"key")])
-def test_a_key_that_the_cursor_holds_is_understood_everywhere(bytes_max: int, key: bytes) -> None:
-    assert cursors(2).resolve(b"shop", cursors(1).make(b"shop", key, bytes_max)) == key
+def test_a_fast_scan_pushes_out_no_slow_one_but_unfinished_ones_do(cluster, monkeypatch):
+    monkeypatch.setattr(kept_cursors, "KEPT_MAX", 5)
+    one, two, three = (cluster.nodes[node].parts.cursors for node in DOORS)
+    place = Place(b"redis0", 0, b"k")
+    slow, abandoned = one.make(place), one.make(place)
+    for _ in range(20):
+        assert two.find(two.make(place)) == place
+        cluster.settle()
+    assert three.find(slow) == three.find(slow) == place
+    for _ in range(5):
+        two.make(place)
+    cluster.settle()
+    assert three.find(abandoned) is None
 
 
-def test_empty_cursor_means_the_beginning() -> None:
-    assert cursors().resolve(b"shop", b"") == b""
+@pytest.mark.parametrize("length", [63, 64, KEY_WITH_NAMESPACE_BYTES_MAX - 10])
+def test_a_v2_cursor_of_a_long_key(cluster, length):
+    def after(cursor, node, namespace=b"shop"):
+        return cluster.run(KvScan(namespace, b"", 1, cursor), node=node, revision=2)
+
+    keys = [bytes([each]) * length for each in b"abc"]
+    for key in keys:
+        cluster.run(KvPut(b"shop", key, b"v"))
+    stop(cluster, 4)
+    cursor = after(b"", 2).cursor
+    assert len(cursor) <= V2_CURSOR_BYTES_MAX
+    start(cluster, 4)
+    stop(cluster, 2)
+    assert after(cursor, 3).entries[0].key == after(cursor, 4).entries[0].key == keys[1]
+    if length > 63:
+        assert "start the scan again" in after(cursor, 3, b"other").message
+        stop(cluster, *cluster.nodes)
+        start(cluster, *cluster.nodes)
+        assert "start the scan again" in after(cursor, 3).message
 
 
-@pytest.mark.parametrize("cursor", [b"?", b"n", b"n123456789", b"n" + bytes(11), b"\x00"])
-def test_a_malformed_cursor_is_told_apart(cursor: bytes) -> None:
-    with pytest.raises(CursorError, match="malformed"):
-        cursors().resolve(b"shop", cursor)
-
-
-def test_a_cursor_of_another_node_names_it() -> None:
-    with pytest.raises(CursorError, match="node 2, this is node 1"):
-        cursors(1).resolve(b"shop", cursors(2).make(b"shop", LONG, V2))
-
-
-def test_a_cursor_from_before_a_restart_is_not_taken_for_another() -> None:
-    old = cursors(seed=1).make(b"shop", LONG, V2)
-    restarted = cursors(seed=2)
-    restarted.make(b"shop", LONG + b"of another scan", V2)
-    with pytest.raises(CursorError, match="expired"):
-        restarted.resolve(b"shop", old)
-
-
-def test_oldest_cursors_are_dropped_beyond_the_limit() -> None:
-    kept = cursors()
-    first = kept.make(b"shop", LONG, V2)
-    second = kept.make(b"shop", LONG, V2)
-    for _ in range(KEPT_MAX - 1):
-        kept.make(b"shop", LONG, V2)
-    with pytest.raises(CursorError, match="expired: start the scan again"):
-        kept.resolve(b"shop", first)
-    assert kept.resolve(b"shop", second) == LONG
-
-
-def test_expired_cursors_are_dropped() -> None:
-    clock = ManualClock()
-    kept = cursors(clock=clock)
-    old = kept.make(b"shop", LONG, V2)
-    clock.advance(KEPT_S + 1)
-    new = kept.make(b"shop", LONG, V2)
-    with pytest.raises(CursorError, match="expired"):
-        kept.resolve(b"shop", old)
-    assert kept.resolve(b"shop", new) == LONG
+@pytest.mark.parametrize("cursor", [b"?", b"n", b"n123456789", b"n" + b"\xff" * 10, b"\x00"])
+def test_a_cursor_that_no_node_gave_is_refused(cluster, cursor):
+    assert cluster.run(KvScan(b"shop", b"", 1, cursor), revision=2).reason is Reason.MALFORMED
