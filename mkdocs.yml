@@ -51,6 +51,7 @@ nav:
       - data/event-sourcing.md
   - Operate:
       - operate/deploy.md
+      - operate/load-balancers.md
       - operate/membership.md
       - operate/backup.md
       - operate/security.md
