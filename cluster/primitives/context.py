@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import LARGE_REDIS
 from cluster.primitives.group.fresh import FreshEntries
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
 from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, Bounds
@@ -17,6 +18,7 @@ from cluster.primitives.objects import Objects
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
 from cluster.primitives.queue.leases import Leases
 from cluster.primitives.queue.rows import Queue, decode_queue
+from cluster.primitives.redis import zset_sweep
 from cluster.primitives.runs.end_counts import EndCounts
 from cluster.primitives.runs.functions import Function, decode_function
 from cluster.primitives.runs.posts import Posts
@@ -55,6 +57,7 @@ class Context(BaseContext):
         "functions",
         "graves",
         "groups",
+        "is_indexing",
         "is_sweeping",
         "leases",
         "ledger",
@@ -109,10 +112,12 @@ class Context(BaseContext):
         """Commands of the current log entry that have made the changes of scripts."""
         self.is_sweeping = False
         """Whether keys of a flushed database may be left."""
+        self.is_indexing = False
+        """Whether sorted sets from a lower level may lack their index."""
 
     @property
     def due_ms(self) -> int:
-        if self.is_sweeping:
+        if self.is_sweeping or self.is_indexing:
             return 0
         return min(super().due_ms, self.expiry.earliest_ms, self.graves.due_ms)
 
@@ -137,9 +142,14 @@ class Context(BaseContext):
         self.graves.load(txn, buried)
         self.outcomes.load(txn)
         self.is_sweeping = first_mark(txn) is not None
+        self.is_indexing = zset_sweep.is_marked(txn)
 
     def found(self, txn: WriteTransaction) -> None:
         self.bounds.found(txn, is_empty=not self.stamp_ms)
+
+    def rise(self, txn: WriteTransaction, before: int) -> None:
+        if before < LARGE_REDIS <= self.level:
+            self.is_indexing = zset_sweep.begin(txn)
 
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         super().begin_entry(txn, index, stamp_ms)
@@ -156,6 +166,8 @@ class Context(BaseContext):
         self.expiry.purge(self, written)
         if self.is_sweeping:
             self.is_sweeping = sweep(self, written)
+        if self.is_indexing:
+            self.is_indexing = zset_sweep.sweep(self.txn)
         self.graves.collect(self.txn, self.stamp_ms)
         if self.garbage.pending:
             self.garbage.collect(self.txn, written + sum(map(rows_of, commands)))

@@ -90,6 +90,9 @@ class BaseContext:
     def found(self, txn: WriteTransaction) -> None:
         """Called when the partition of a new cluster gets its first level."""
 
+    def rise(self, txn: WriteTransaction, before: int) -> None:
+        """Called when the level has risen from `before`."""
+
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         """Called before an entry is applied."""
         self.txn = txn

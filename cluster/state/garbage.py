@@ -86,3 +86,8 @@ class Garbage:
                 break
             rows.append((key, row if table in self._also else b""))
         return rows
+
+
+def is_garbage(txn: ReadTransaction, table: Table, prefix: bytes) -> bool:
+    """Whether `Garbage.add` has marked this very prefix, and rows of it may be left."""
+    return txn.get(Table.GARBAGE, bytes((table,)) + prefix) is not None

@@ -180,8 +180,10 @@ class StateMachine:
         """Applies the content of a LEVEL entry; the level never decreases. The caller then calls
         `apply`."""
         level, release = decode_level(entry)
-        if level > self._context.level:
+        before = self._context.level
+        if level > before:
             self._set_level(level, release)
+            self._context.rise(txn, before)
             # Lower levels do not number all changes.
             self._context.recent.begin(self._context.revision)
             txn.put(Table.META, LEVEL_KEY, seal(LEVEL_KEY, entry))

@@ -141,5 +141,6 @@ class Collection:
         copy.count, copy.nbytes, copy.expires_at_ms = self.count, self.nbytes, self.expires_at_ms
         copy.extra = self.extra
         for place, value in list(self.rows(b"", b"\xff")):
+            self.db.step()
             copy.put(place, value, is_new=True)
         copy.save()

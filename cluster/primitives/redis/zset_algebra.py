@@ -63,14 +63,18 @@ class _Request:
 def _combine(db: Database, words: Words) -> bytes:
     request = _Request(db, words, 1)
     scores = combine(words[0], request.sources, request.how)
-    entries = sorted([pack_score(score) + member for member, score in scores.items()])
+    entries: list[bytes] = []
+    for member, score in scores.items():
+        db.step()
+        entries.append(pack_score(score) + member)
+    entries.sort()
     return reply_of(db, entries, with_scores=request.with_scores, resp3=db.resp3)
 
 
 def _store(db: Database, words: Words) -> bytes:
     request = _Request(db, words, 2)
     scores = combine(words[0], request.sources, request.how)
-    db.spend(0, WRITE_COST * sum([SCORE_BYTES + len(member) for member in scores]))
+    db.spend(0, WRITE_COST * (SCORE_BYTES * len(scores) + sum(map(len, scores))))
     db.delete(words[1])
     target = Zset(db, words[1], ZSET, None)
     for member, score in scores.items():

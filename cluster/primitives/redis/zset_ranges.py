@@ -6,7 +6,8 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.numbers import to_float, to_int
-from cluster.primitives.redis.replies import SYNTAX, CommandError, array, bulk, bulks, double
+from cluster.primitives.redis.replies import SYNTAX, CommandError, bulk, decimal, double
+from cluster.primitives.redis.zset_lex import LexRange
 from cluster.primitives.redis.zset_rows import (
     END,
     FIRST,
@@ -27,6 +28,9 @@ BY_LEX: Final = b"BYLEX"
 
 _ENTRY_BYTES: Final = 36
 """At most what RESP adds to an entry."""
+_NEAR: Final = 64
+"""Passing so many entries is no slower than asking the index."""
+_REPLY_PART: Final = 1024
 
 
 class Range:
@@ -55,14 +59,45 @@ class Range:
             return by_rank(zset, int(self._low), int(self._high), back=self.back)
         if not 0 <= self.offset < zset.count:
             return []
-        return _take(zset, self.bounds(zset), self.offset, self.limit, back=self.back)
-
-    def bounds(self, zset: Zset) -> tuple[bytes, bytes]:
-        """Of a range by score or member. The latter assumes that all scores are equal."""
         if self._by == BY_SCORE:
-            return self._low, self._high
-        score = next(zset.entries(FIRST, END), FIRST)[:SCORE_BYTES]
-        return _lex_bound(score, self._low, b"("), _lex_bound(score, self._high, b"[")
+            return self._read_between(zset, (self._low, self._high))
+        lex = LexRange(zset, self._low, self._high, back=self.back)
+        return lex.within(self._read_between(zset, lex.bounds))
+
+    def count(self, zset: Zset) -> int:
+        """Of a range by score or member."""
+        if self._by == BY_SCORE:
+            return count_between(zset, self._low, self._high)
+        lex = LexRange(zset, self._low, self._high, back=False)
+        if lex.is_walked:
+            return len(lex.within(self._read_between(zset, lex.bounds)))
+        return count_between(zset, lex.bounds[0], lex.bounds[1])
+
+    def span(self, zset: Zset) -> tuple[int, int] | None:
+        """The first rank and the last, or None for a short range and for one that may have gaps."""
+        if self._by == BY_RANK:
+            return _clamp(zset, int(self._low), int(self._high))
+        start, end = self._low, self._high
+        if self._by == BY_LEX:
+            lex = LexRange(zset, start, end, back=False)
+            if lex.has_mixed_scores:
+                return None
+            start, end = lex.bounds
+        if not _take(zset, (start, end), _NEAR, 1, back=False):
+            return None
+        return count_between(zset, FIRST, start), count_between(zset, FIRST, end) - 1
+
+    def _read_between(self, zset: Zset, bounds: tuple[bytes, bytes]) -> list[Entry]:
+        index = zset.ranks() if self.offset > _NEAR else None
+        if index is None:
+            return _take(zset, bounds, self.offset, self.limit, back=self.back)
+        first, end = zset.rank_of(index, bounds[0]), zset.rank_of(index, bounds[1])
+        if self.back:
+            first, end = zset.count - end, zset.count - first
+        first += self.offset
+        if self.limit >= 0:
+            end = min(end, first + self.limit)
+        return by_rank(zset, first, end - 1, back=self.back) if first < end else []
 
 
 def parse_range(words: Words, by: bytes, *, back: bool, stores: bool = False) -> Range:
@@ -97,19 +132,26 @@ def parse_range(words: Words, by: bytes, *, back: bool, stores: bool = False) ->
 
 
 def by_rank(zset: Zset, first: int, last: int, *, back: bool) -> list[Entry]:
-    """Reads from the nearer end."""
-    first = max(0, first + zset.count) if first < 0 else first
-    last = last + zset.count if last < 0 else min(last, zset.count - 1)
+    """Without an index, it reads from the nearer end."""
+    first, last = _clamp(zset, first, last)
     if first > last:
         return []
     behind = zset.count - 1 - last
+    index = zset.ranks() if first > _NEAR and behind > _NEAR else None
+    if index is not None:
+        start, offset = zset.seek(index, behind if back else first)
+        found = _take(zset, (start, END), offset, last - first + 1, back=False)
+        return found[::-1] if back else found
     if first <= behind:
         return _take(zset, (FIRST, END), first, last - first + 1, back=back)
     return _take(zset, (FIRST, END), behind, last - first + 1, back=not back)[::-1]
 
 
 def count_between(zset: Zset, start: bytes, end: bytes) -> int:
-    """Counts the entries inside and those outside in turn, until one kind ends."""
+    """Without an index, it counts those inside and those outside in turn, until one kind ends."""
+    index = zset.ranks()
+    if index is not None:
+        return max(0, zset.rank_of(index, end) - zset.rank_of(index, start))
     outside = chain(zset.entries(FIRST, start), zset.entries(end, END))
     counted = 0
     for _ in zset.entries(start, end):
@@ -121,13 +163,25 @@ def count_between(zset: Zset, start: bytes, end: bytes) -> int:
 
 
 def reply_of(db: Database, entries: list[Entry], *, with_scores: bool, resp3: bool) -> bytes:
-    db.check_reply(sum(len(entry) + _ENTRY_BYTES for entry in entries))
-    if not with_scores:
-        return bulks([entry[SCORE_BYTES:] for entry in entries])
-    pairs = [bulk(entry[SCORE_BYTES:]) + double(score_of(entry), resp3) for entry in entries]
-    if resp3:
-        return array([b"*2\r\n" + pair for pair in pairs])
-    return b"*%d\r\n" % (2 * len(pairs)) + b"".join(pairs)
+    db.check_reply(sum(map(len, entries)) + _ENTRY_BYTES * len(entries))
+    parts = [b"*%b\r\n" % decimal(2 * len(entries) if with_scores and not resp3 else len(entries))]
+    before = b"*2\r\n" if resp3 else b""
+    for at in range(0, len(entries), _REPLY_PART):
+        some = entries[at : at + _REPLY_PART]
+        db.step(len(some))
+        if with_scores:
+            items = [
+                before + bulk(each[SCORE_BYTES:]) + double(score_of(each), resp3) for each in some
+            ]
+        else:
+            items = [bulk(each[SCORE_BYTES:]) for each in some]
+        parts.append(b"".join(items))
+    return b"".join(parts)
+
+
+def _clamp(zset: Zset, first: int, last: int) -> tuple[int, int]:
+    first = max(0, first + zset.count) if first < 0 else first
+    return first, last + zset.count if last < 0 else min(last, zset.count - 1)
 
 
 def _take(
@@ -151,10 +205,3 @@ def _score_bound(text: bytes, *, is_end: bool) -> bytes:
     problem = "ERR min or max is not a float"
     packed = pack_score(to_float(number.lstrip(), problem, saturates=True) if number else 0.0)
     return packed if is_open == is_end else after_score(packed)
-
-
-def _lex_bound(score: bytes, text: bytes, after: bytes) -> bytes:
-    """`after` is the bracket with which the bound lies behind its member."""
-    if text in (b"-", b"+"):
-        return FIRST if text == b"-" else END
-    return score + text[1:] + (b"\x00" if text.startswith(after) else b"")

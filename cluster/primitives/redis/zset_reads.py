@@ -60,7 +60,11 @@ def _zscore(db: Database, words: Words) -> bytes:
 def _zmscore(db: Database, words: Words) -> bytes:
     zset = open_zset(db, words[1])
     db.spend(len(words) - 2, 0)
-    return array([score_reply(db, zset.score(member)) for member in words[2:]])
+    scores: list[bytes] = []
+    for member in words[2:]:
+        db.step()
+        scores.append(score_reply(db, zset.score(member)))
+    return array(scores)
 
 
 def score_reply(db: Database, score: float | None) -> bytes:
@@ -69,9 +73,7 @@ def score_reply(db: Database, score: float | None) -> bytes:
 
 def _zcount(db: Database, words: Words) -> bytes:
     wanted = Range(BY_SCORE if words[0].upper() == b"ZCOUNT" else BY_LEX, words[2], words[3])
-    zset = open_zset(db, words[1])
-    start, end = wanted.bounds(zset)
-    return integer(count_between(zset, start, end))
+    return integer(wanted.count(open_zset(db, words[1])))
 
 
 def _zrank(db: Database, words: Words) -> bytes:
@@ -130,9 +132,13 @@ def _draw(zset: Zset, count: int) -> list[Entry]:
     zset.db.spend(max(wanted, size), 0)
     start = int(dice.random() * 2**48).to_bytes(6, "big")
     pool = [entry for _, entry in islice(chain(zset.by_digest(start), zset.by_digest(b"")), size)]
+    draws: list[float] = []
+    for _ in range(wanted if count < 0 else size):
+        zset.db.step()
+        draws.append(dice.random())
     if count < 0:
-        return [pool[int(dice.random() * size)] for _ in range(wanted)]
-    return [entry for _, entry in sorted([(dice.random(), each) for each in pool])[:wanted]]
+        return [pool[int(draw * size)] for draw in draws]
+    return [entry for _, entry in sorted(zip(draws, pool, strict=True))[:wanted]]
 
 
 _R: Final = "readonly"

@@ -4,7 +4,7 @@
     s, score, first 400 bytes of the member, digest if longer   the rest of the member
 
 So the rows are in the order of Redis, except long members with equal scores and beginnings, which
-are sorted when they are read.
+are sorted when they are read. A large set also has the rows of `zset_index`.
 """
 
 from __future__ import annotations
@@ -12,14 +12,19 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.kv.past import digest_of
+from cluster.primitives.redis import zset_index
 from cluster.primitives.redis.collection import Collection
 from cluster.primitives.redis.replies import TooMuchError
+from cluster.primitives.redis.zset_index import Index, root_key
+from cluster.state.store import Table
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from cluster.primitives.kv.keyspace import Record
     from cluster.primitives.redis.database import Database
 
 Entry: TypeAlias = bytes
@@ -61,7 +66,13 @@ def open_zset(db: Database, key: bytes) -> Zset:
 
 
 class Zset(Collection):
-    __slots__ = ()
+    __slots__ = ("_index", "_may_have_index")
+
+    def __init__(self, db: Database, key: bytes, kind: int, record: Record | None) -> None:
+        super().__init__(db, key, kind, record)
+        self._index: Index | None = None
+        self._may_have_index = self.count >= zset_index.INDEXED_MIN
+        """True until the root has been looked for."""
 
     def score(self, member: bytes) -> float | None:
         place = self.place(digest_of(member))
@@ -79,22 +90,77 @@ class Zset(Collection):
 
     def move(self, member: bytes, digest: bytes, score: float, old: bytes | None) -> None:
         """As `add`, for a caller that has the member's digest and its present `place`."""
+        entry = pack_score(score) + member
+        place = _place_of(entry, digest)
+        self._count_row(place, 1)
         if old is None:
             self.count += 1
             self.nbytes += len(member)
         else:
+            self._count_row(old, -1)
             self.delete(b"s" + old)
-        entry = pack_score(score) + member
-        place = _place_of(entry, digest)
         self.put(b"s" + place, entry[_KEPT_BYTES:], is_new=True)
         self.put(b"m" + digest, place, is_new=old is None)
 
     def remove(self, entry: Entry) -> None:
         digest = digest_of(entry[SCORE_BYTES:])
-        self.delete(b"s" + _place_of(entry, digest))
+        place = _place_of(entry, digest)
+        self._count_row(place, -1)
+        self.delete(b"s" + place)
         self.delete(b"m" + digest)
         self.count -= 1
         self.nbytes -= len(entry) - SCORE_BYTES
+
+    def save(self) -> None:
+        index, db = self._index, self.db
+        is_grown = self._saved_count <= zset_index.UNINDEXED_MAX < self.count
+        if index is None and is_grown and db.level >= LARGE_REDIS:
+            index = Index(db.txn, self._id, None, 0, db)
+            index.extend(self.count)
+        if index is not None and self._is_changed:
+            self._index, self._may_have_index = None, self.count >= zset_index.INDEXED_MIN
+            if self._may_have_index:
+                index.save(db.writing().txn)
+            else:
+                index.drop(db.writing().txn)
+        super().save()
+
+    def _count_row(self, place: bytes, gained: int) -> None:
+        self.db.step()
+        index = self._open_index() if self._may_have_index else self._index
+        if index is not None:
+            index.count(place, gained)
+
+    def _open_index(self) -> Index | None:
+        if self._may_have_index:
+            self._may_have_index = False
+            root = self.db.txn.get(Table.ELEMENTS, root_key(self._id))
+            if root is not None:
+                self._index = Index(self.db.txn, self._id, root, self.count, self.db)
+        return self._index
+
+    def ranks(self) -> Index | None:
+        """The index, if there is a complete one."""
+        index = self._open_index()
+        return index if index is not None and index.is_complete() else None
+
+    def rank_of(self, index: Index, bound: bytes) -> int:
+        """The number of entries before `bound`."""
+        if bound in (FIRST, END):
+            return 0 if bound == FIRST else self.count
+        kept = bound[:_KEPT_BYTES]
+        rank = index.rank_of(kept)
+        if len(bound) > _KEPT_BYTES:
+            for _ in self.entries(kept, bound):
+                self.db.spend(1, 0)
+                rank += 1
+        return rank
+
+    def seek(self, index: Index, rank: int) -> tuple[bytes, int]:
+        """Where `entries` must start for the one with this rank, and how many precede it there."""
+        place = index.place_at(rank)
+        kept = place[:_KEPT_BYTES]
+        return kept, 0 if place == kept else rank - index.rank_of(kept)
 
     def entries(self, start: bytes, end: bytes, *, back: bool = False) -> Iterator[Entry]:
         """Those from `start` on and before `end`. The caller accounts for their number."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import isnan
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.kv.past import digest_of
 from cluster.primitives.redis.command import TWO_KEYS, Command
@@ -29,6 +30,9 @@ _INCR: Final = 32
 _OPTIONS: Final = {b"NX": _NX, b"XX": _XX, b"GT": _GT, b"LT": _LT, b"CH": _CH, b"INCR": _INCR}
 _NINE: Final = 57
 _NOT_POSITIVE: Final = "ERR value is out of range, must be positive"
+TRIM_MAX: Final = 4096
+_COPIED_BYTES_MAX: Final = 16 << 20
+"""A trim of more members than the first may instead copy the others, up to so many bytes."""
 
 
 def _zadd(db: Database, words: Words, options: int = 0) -> bytes:
@@ -38,12 +42,16 @@ def _zadd(db: Database, words: Words, options: int = 0) -> bytes:
         first += 1
     _check_options(options, len(words) - first)
     db.spend((len(words) - first) // 2, 0)
-    scores = [to_float(words[at]) for at in range(first, len(words), 2)]
+    scores: list[float] = []
+    for at in range(first, len(words), 2):
+        db.step()
+        scores.append(to_float(words[at]))
     zset = open_zset(db, words[1])
     counted = 0
     last: float | None = None
     for at, score in enumerate(scores):
         member = words[first + 2 * at + 1]
+        db.step()
         digest = digest_of(member)
         place = zset.place(digest)
         old = None if place is None else score_of(place)
@@ -93,6 +101,7 @@ def _zrem(db: Database, words: Words) -> bytes:
     db.spend(len(words) - 2, 0)
     before = zset.count
     for member in words[2:]:
+        db.step()
         score = zset.score(member)
         if score is not None:
             zset.remove(pack_score(score) + member)
@@ -103,9 +112,31 @@ def _zrem(db: Database, words: Words) -> bytes:
 def _zremrange(db: Database, words: Words) -> bytes:
     wanted = Range(words[0].upper().removeprefix(b"ZREMRANGE"), words[2], words[3])
     zset = open_zset(db, words[1])
-    entries = wanted.read(zset)
-    _remove(zset, entries)
-    return integer(len(entries))
+    before = zset.count
+    kept = _few_kept(zset, wanted) if before > TRIM_MAX and db.level >= LARGE_REDIS else None
+    if kept is None:
+        _remove(zset, wanted.read(zset))
+        return integer(before - zset.count)
+    if kept:  # The old rows become garbage.
+        _spend_on(db, kept)
+        _fill(db, words[1], kept, zset.expires_at_ms)
+    else:
+        db.delete(words[1])
+    return integer(before - len(kept))
+
+
+def _few_kept(zset: Zset, removed: Range) -> list[Entry] | None:
+    """What a trim leaves, if copying that is cheaper than removing the rest."""
+    span = removed.span(zset)
+    if span is None:
+        return None
+    first, last = span
+    count = last - first + 1
+    if count <= max(TRIM_MAX, 2 * (zset.count - count)):
+        return None
+    kept = by_rank(zset, 0, first - 1, back=False) if first else []
+    kept += by_rank(zset, last + 1, -1, back=False)
+    return kept if sum(map(len, kept)) <= _COPIED_BYTES_MAX else None
 
 
 def _zpop(db: Database, words: Words) -> bytes:
@@ -133,13 +164,22 @@ def _remove(zset: Zset, entries: list[Entry]) -> None:
 def _zrangestore(db: Database, words: Words) -> bytes:
     wanted = parse_range(words[3:], b"", back=False, stores=True)
     entries = wanted.read(open_zset(db, words[2]))
-    db.spend(0, WRITE_COST * sum(len(entry) for entry in entries))
+    _spend_on(db, entries)
     db.delete(words[1])
-    target = Zset(db, words[1], ZSET, None)
+    _fill(db, words[1], entries, 0)
+    return integer(len(entries))
+
+
+def _spend_on(db: Database, written: list[Entry]) -> None:
+    db.spend(0, WRITE_COST * sum(map(len, written)))
+
+
+def _fill(db: Database, key: bytes, entries: list[Entry], expires_at_ms: int) -> None:
+    target = Zset(db, key, ZSET, None)
+    target.expires_at_ms = expires_at_ms
     for entry in entries:
         target.add(entry[SCORE_BYTES:], score_of(entry), None)
     target.save()
-    return integer(len(entries))
 
 
 _ZADD: Final = "ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]"

@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+from cluster.levels import NEWEST
 from cluster.primitives.kv import databases, keyspace
 from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.kv.past import digest_of
@@ -11,6 +12,7 @@ from cluster.state.store import Table
 from flo.wire.messages.redis import ATOMIC, REDIS_WRITE, SCRIPTED, TAGGED
 from flo.wire.resp import decode_reply
 from tests.unit.state.helpers import Bench
+from tests.unit.state.zset_audit import check_index
 
 DATABASE = b"redis0"
 PREFIX = b"redis0\x00{.}"
@@ -40,9 +42,9 @@ def zadd(key, count):
 
 
 class RedisBench(Bench):
-    def __init__(self, *, founds=True):
+    def __init__(self, *, founds=True, level=NEWEST):
         super().__init__()
-        self.rise(founds=founds)
+        self.rise(level, founds=founds)
 
     def __call__(self, command, at_ms=0, **options):
         return decode_reply(self.one(redis(command, **options), at_ms=at_ms)[2][0])
@@ -65,7 +67,10 @@ class RedisBench(Bench):
         stores = [row for row in self.rows(Table.META) if row[0].startswith(b"scripts\x00")]
         stores = [unseal(Table.META, *row) for row in stores]
         expected += [(head[:8], 3 * int.from_bytes(head[8:16], "little")) for head in stores]
-        found = Counter(key[:8] for key, _ in self.rows(Table.ELEMENTS))
+        zsets = [each.head for each in records.values() if each.kind == ZSET]
+        with self.read() as txn:
+            nodes = {key for head in zsets for key in check_index(txn, head, self.replica.level)}
+        found = Counter(key[:8] for key, _ in self.rows(Table.ELEMENTS) if key not in nodes)
         assert found == Counter(dict(expected))  # A stream has no such rows.
         assert len(dict(expected)) == len(expected)
         history = [key for key, _ in self.rows(Table.HISTORY)]

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from cluster.levels import RUNS
+from cluster.levels import LARGE_REDIS, RUNS
 from cluster.partition.replica import Replica
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history
 from cluster.primitives.redis import strings
@@ -130,8 +130,8 @@ def test_a_transaction_beyond_a_limit_changes_nothing(bench, excess):
     assert [bench.rows(table) for table in (Table.KV, Table.ELEMENTS)] == before
 
 
-@pytest.mark.usefixtures("small_limits")
-def test_a_large_set_is_read_from_its_nearer_end(bench):
+def test_below_level_19_a_large_set_is_read_from_its_nearer_end():
+    bench = RedisBench(level=LARGE_REDIS - 1)
     assert "too many elements" in bench(zadd("z", 100_001)).message
     assert bench(zadd("z", 100_000)) + bench("ZADD z inf y inf z") == 100_002
     assert bench("ZRANK z z") == 100_001
