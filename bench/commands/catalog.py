@@ -7,6 +7,7 @@ from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
 from bench.commands.http import http
 from bench.commands.ironflow import ironflow
+from bench.commands.libraries import libraries
 from bench.commands.liveness import liveness
 from bench.commands.members import members, rolling
 from bench.commands.peers import peers
@@ -25,6 +26,7 @@ COMMANDS = {
         *(run, compare, plot, peers, redis, http, access, runs, sleepers, find, workflows),
         *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
         *(liveness, backup, storage, idle, client_cost, queue_length, scaling, processes),
+        libraries,
     )
 }
 COUNTERS_ELSEWHERE = (

@@ -96,6 +96,9 @@ class Servers:
         self._killed.add(label)
         self._running[label].kill()
 
+    def has_ended(self, label: str) -> bool:
+        return self._running[label].poll() is not None
+
     def check_running(self) -> None:
         """Raises RuntimeError if a process has ended, other than by `kill`."""
         for label, process in self._running.items():

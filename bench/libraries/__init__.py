@@ -1,0 +1,1 @@
+"""Job libraries for Redis through the loss of the server that they use."""

@@ -1,0 +1,73 @@
+"""The servers: both kinds answer `SENTINEL`, and can lose the one that they name."""
+
+import asyncio
+import socket
+from collections.abc import Callable, Generator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from bench.harness.cluster_view import wait_until_settled
+from bench.harness.local_cluster import free_ports
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.servers import Servers
+from bench.libraries.program import MASTER
+from bench.peers.redis import start_redis
+from bench.peers.resp import encode
+
+_DOWN_AFTER_MS = 1000
+
+
+class System(NamedTuple):
+    sentinels: list[int]
+    kill_master: Callable[[], None]
+
+
+@contextmanager
+def flo(directory: Path | None, settings: tuple[str, ...]) -> Generator[System]:
+    with MeasuredCluster(3, 8, directory, settings=settings) as cluster:
+        asyncio.run(wait_until_settled(cluster))
+        nodes = {port: node for node, port in cluster.client_ports.items()}
+        yield System(list(nodes), lambda: cluster.kill(nodes[_master_port(min(nodes))]))
+
+
+@contextmanager
+def redis(directory: Path | None) -> Generator[System]:
+    """Three machines, each with a server that syncs every write and a Sentinel."""
+    with Servers("redis", directory) as servers:
+        ports = [start_redis(servers, "server-0", "--repl-diskless-sync", "no")]
+        for n in (1, 2):
+            ports += [
+                start_redis(servers, f"server-{n}", "--replicaof", "127.0.0.1", str(ports[0]))
+            ]
+            servers.wait_for_text(f"server-{n}", "AOF rewrite finished successfully")
+        sentinels = free_ports(3)
+        for n, port in enumerate(sentinels):
+            file = servers.directory / f"sentinel-{n}.conf"
+            file.write_text(
+                f"port {port}\nbind 127.0.0.1\nsentinel monitor {MASTER} 127.0.0.1 {ports[0]} 2\n"
+                f"sentinel down-after-milliseconds {MASTER} {_DOWN_AFTER_MS}\n"
+                f"sentinel failover-timeout {MASTER} {5 * _DOWN_AFTER_MS}\n"
+            )
+            servers.start(f"sentinel-{n}", "redis-server", str(file), "--sentinel")
+        for n, own in enumerate(sentinels):
+            for other in {*sentinels} - {own}:
+                servers.wait_for_text(f"sentinel-{n}", f" 127.0.0.1 {other} @ {MASTER}")
+
+        def kill_master() -> None:
+            n = ports.index(_master_port(sentinels[0]))
+            servers.kill(f"server-{n}")
+            servers.kill(f"sentinel-{n}")
+
+        yield System(sentinels, kill_master)
+
+
+def _master_port(sentinel: int) -> int:
+    with (
+        socket.create_connection(("127.0.0.1", sentinel), 30) as link,
+        link.makefile("rb") as lines,
+    ):
+        link.sendall(encode(b"SENTINEL", b"get-master-addr-by-name", MASTER.encode()))
+        if (first := lines.readline()) != b"*2\r\n":
+            raise RuntimeError(f"the Sentinel names no master: {first!r}")
+        return int([lines.readline() for _ in range(4)][-1])
