@@ -32,6 +32,7 @@ from cluster.raft.types import GroupConfig
 from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import Forwarding
 from cluster.routing.kept_cursors import KeptCursors
+from cluster.routing.notifications import Notifications
 from cluster.services.access import Access, gate_of
 from cluster.services.access_calls import AccessCalls
 from cluster.services.router import Router
@@ -344,6 +345,7 @@ class Assembly:
         if partition.partition_id != CONTROL:
             look = partial(self.postman.look_at, partition.partition_id)
             partition.waiting.watchers[POSTED] = look
+            Notifications(self._handler.broadcast, self._config.redis_databases).connect(partition)
         if self._devices.call_later is not None:
             Alarm(partition, self.turns, self._devices.call_later)
 

@@ -8,6 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.partition.partition import Partition
+    from cluster.primitives.kv.notifier import Batch
     from cluster.raft.types import NodeId
     from cluster.state.commands import Command, Result
     from cluster.storage.snapshots import Incoming
@@ -27,3 +28,7 @@ refuse_nothing: Callable[[Partition, Command], Result | None] = _refuse_nothing
 
 def tell_nobody(_partition: int, _leader: NodeId) -> None:
     """Ignores a change of leader."""
+
+
+def drop_events(_batches: list[Batch], _lost: int) -> None:
+    """Sends no keyspace notifications."""

@@ -34,6 +34,7 @@ from flo.wire.status import Reason
 if TYPE_CHECKING:
     from cluster.config.node import Limits
     from cluster.partition.replica import Replica
+    from cluster.primitives.kv.notifier import Batch
     from cluster.raft.group import RaftGroup
     from cluster.raft.types import Outgoing
     from cluster.state.commands import Command
@@ -47,6 +48,8 @@ logger = logging.getLogger("flo.partition")
 _FOLLOWER_BACKLOG_MAX: Final = 128
 """Committed entries that a follower may leave unapplied between two ticks."""
 _HOUSEKEEPING_MS: Final = 1000
+_AWAKE_MS: Final = 1200
+"""A leader stays awake for so long before an event is due; asleep, it has a tick each second."""
 _T = TypeVar("_T")
 
 
@@ -106,6 +109,8 @@ class Partition:
         """Called with (partition, leader) when this replica learns of a leader, or of none (0)."""
         self.refuse_new = partition_defaults.refuse_nothing
         """Called with (partition, command); returns a refusal if the level forbids it so far."""
+        self.on_events: Callable[[list[Batch], int], None] = partition_defaults.drop_events
+        """Called with the keyspace events of applied entries, and the number of dropped ones."""
         self._clock = clock
         self._limits = limits
         self.stamps = Stamps(clock)
@@ -232,6 +237,8 @@ class Partition:
         is_due = self.look_at_time()
         rests = rests and not (is_due or self.unanswered or self.disk_full)
         self.is_asleep = rests and not len(self.waiting) and not len(self.transactions)
+        if self.is_asleep and self.replica.notifier.flags and self.group.is_leader:
+            self.is_asleep = self.replica.events_due_ms > self.stamps.now_ms() + _AWAKE_MS
         return not rests
 
     def before_sync(self, *, may_propose: bool = True) -> None:
@@ -330,6 +337,8 @@ class Partition:
         self._apply_due = False
         self.replica.listen(listening=bool(len(self.waiting)))
         self.replica.ends.is_counting = group.is_ready
+        if group.is_leader:
+            self.replica.notifier.led_term = group.term
         before_ms = self.replica.stamp_ms
         applied = self.applying.run()
         if not applied:
@@ -338,6 +347,8 @@ class Partition:
             self.stamps.follow(self.replica.stamp_ms)
         else:
             self.stamps.adopt(self.replica.stamp_ms)
+        if self.replica.notifier.flags or self.replica.notifier.batches:
+            self._send_events()
         for entry, outcomes in applied:
             self.commands_applied += len(outcomes)
             proposed = self._commands.applied(entry.index, entry.term)
@@ -359,6 +370,16 @@ class Partition:
         self._apply_due = group.commit_index > group.applied_index
         return self._apply_due
 
+    def _send_events(self) -> None:
+        notifier, group = self.replica.notifier, self.group
+        batches, lost = notifier.batches, notifier.lost
+        if batches or lost:
+            notifier.batches, notifier.lost = [], 0
+            self.on_events(batches, lost)
+        if self.replica.events_due_ms <= self.replica.stamp_ms:
+            # One entry removes a limited number of expired keys: propose the next entry at once.
+            self._proposing.time_due = group.accepts_proposals and group.is_ready
+
     def store(self) -> None:
         """Stores applied changes on disk, if that is possible now."""
         if self.broken:
@@ -369,13 +390,16 @@ class Partition:
             self._break_or_raise(error)
 
     def look_at_time(self) -> bool:
-        """Has an empty entry carry the time if something is due: at once if calls are blocked,
-        else after `_HOUSEKEEPING_MS`, as any command does it too. True if something is due."""
+        """Has an empty entry carry the time if something is due: at once if calls are blocked
+        or an event is due, else after `_HOUSEKEEPING_MS`, as any command does it too. True if
+        something is due."""
         self._proposing.time_due = False
         if self.broken or not self.group.accepts_proposals or not self.group.is_ready:
             return False
-        behind_ms = self.stamps.now_ms() - self.replica.due_ms
-        self._proposing.time_due = behind_ms >= (0 if len(self.waiting) else _HOUSEKEEPING_MS)
+        now_ms = self.stamps.now_ms()
+        behind_ms = now_ms - self.replica.due_ms
+        is_urgent = len(self.waiting) > 0 or self.replica.events_due_ms <= now_ms
+        self._proposing.time_due = behind_ms >= (0 if is_urgent else _HOUSEKEEPING_MS)
         return behind_ms >= 0
 
     # --- leadership ---

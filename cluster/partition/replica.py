@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
     from cluster.partition.store_pace import StorePace
     from cluster.primitives.context import Context
+    from cluster.primitives.kv.notifier import Notifier
     from cluster.primitives.runs.end_counts import EndCounts
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
@@ -126,6 +127,7 @@ class Replica:
         self._store = store
         self._unstored_bytes_max = unstored_bytes_max
         self._machine = machine
+        self.notifier: Notifier = cast("Context", machine.context).notifier
         self._usable = True
         self.failure: Failure | None = None
         """Set by the first exception that an entry has caused, whatever its type."""
@@ -193,6 +195,11 @@ class Replica:
         return self._machine.timers_due_ms
 
     @property
+    def events_due_ms(self) -> int:
+        """The earliest time at which a key expires, if subscribers are told of that."""
+        return self.notifier.due_ms(cast("Context", self._machine.context).expiry.earliest_ms)
+
+    @property
     def recent(self) -> RecentChanges:
         """The latest changes of keys, for reads that ask what has changed."""
         return self._machine.recent
@@ -250,7 +257,7 @@ class Replica:
         index = entries[0].index
         try:
             for entry in entries:
-                index = entry.index
+                index, self.notifier.entry_term = entry.index, entry.term
                 results.append(machine.apply(self._changes, index, self._payload(entry)))
                 if machine.unfinished_bytes >= _UNFINISHED_BYTES_MAX:
                     self._finish()

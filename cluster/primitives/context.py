@@ -13,6 +13,7 @@ from cluster.primitives.kv.databases import Ledger
 from cluster.primitives.kv.expiry import ExpiryIndex
 from cluster.primitives.kv.flushes import first_mark
 from cluster.primitives.kv.history import Graves
+from cluster.primitives.kv.notifier import Events, Notifier
 from cluster.primitives.kv.removal import sweep
 from cluster.primitives.objects import Objects
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
@@ -52,6 +53,7 @@ class Context(BaseContext):
         "changed",
         "effects_run",
         "ends",
+        "events",
         "expiry",
         "fresh_entries",
         "functions",
@@ -62,6 +64,7 @@ class Context(BaseContext):
         "leases",
         "ledger",
         "letters_room",
+        "notifier",
         "one_revision",
         "opened_groups",
         "outcomes",
@@ -114,6 +117,9 @@ class Context(BaseContext):
         """Whether keys of a flushed database may be left."""
         self.is_indexing = False
         """Whether sorted sets from a lower level may lack their index."""
+        self.notifier = Notifier()
+        self.events: Events | None = None
+        """Set during a log entry whose keyspace notifications this replica sends."""
 
     @property
     def due_ms(self) -> int:
@@ -141,6 +147,7 @@ class Context(BaseContext):
         self.bounds.load(txn)
         self.graves.load(txn, buried)
         self.outcomes.load(txn)
+        self.notifier.load(txn)
         self.is_sweeping = first_mark(txn) is not None
         self.is_indexing = zset_sweep.is_marked(txn)
 
@@ -157,6 +164,7 @@ class Context(BaseContext):
         self.bounds.room = COUNTED_BYTES_MAX
         self.letters_room = LETTERS_BYTES_MAX
         self.redis_work = self.effects_run = 0
+        self.events = self.notifier.begin_entry(stamp_ms) if self.notifier.flags else None
 
     def end_entry(
         self, commands: Sequence[DecodedCommand], rows_of: Callable[[DecodedCommand], int]
@@ -175,6 +183,11 @@ class Context(BaseContext):
         self.recent.last = self.revision
         if self.listening and self.recent.have_moved():
             self.touch(MOVED, 1)
+        if self.events is not None:
+            self.notifier.end_entry(self.txn, self.events)
+            self.events = None
+        if self.notifier.is_stale:
+            self.notifier.load(self.txn)
 
     def flush(self, txn: WriteTransaction) -> None:
         self.graves.flush(txn)
@@ -212,14 +225,20 @@ class Context(BaseContext):
     @contextmanager
     def as_one(self, txn: WriteTransaction) -> Generator[None]:
         """Makes the changes of the block in `txn`, under one new revision; `changed` starts
-        empty."""
+        empty. An exception drops their events."""
         self.ledger.flush(self.txn)
         outer, self.txn = self.txn, txn
         self.revision += 1
         self.one_revision = True
         self.changed = {}
+        events = self.events
+        mark = 0 if events is None else events.mark()
         try:
             yield
+        except Exception:
+            if events is not None:
+                events.undo(mark)
+            raise
         finally:
             self.ledger.flush(txn)  # Into the overlay, which may be dropped.
             self.txn = outer

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from cluster.control.topology import CONTROL
 from cluster.levels import encode_level, release_of
+from cluster.primitives.kv.notifier import read_setting, write_setting
 from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.move_runs import count_runs
 from cluster.restore.moving import is_power_of_two
@@ -82,13 +83,14 @@ def _settle(old: Offline) -> None:
 
 
 def _found(old: Offline, made: States) -> Offline:
-    """Empty partitions with the level and defaults of the old ones, and numbers above theirs."""
+    """Empty partitions with the level and settings of the old ones, and numbers above theirs."""
     level = max(old.states.replicas[number].level for number in old.partitions)
     entry = Entry(1, 1, bytes([LEVEL_KIND]) + encode_level(level, release_of(level)))
-    former = []
+    former, events = [], (0, 0)
     for number in old.partitions:
         with old.changing(number) as context:
             former.append(context)
+            events = max(events, read_setting(context.txn))
     revision = max(each.revision for each in former) + 1
     last_id = max(each.last_id for each in former)
     is_bounded = any(each.bounds.default is not None for each in former)
@@ -103,6 +105,8 @@ def _found(old: Offline, made: States) -> Offline:
             context.revision, context.last_id = revision, last_id
             if is_bounded:
                 context.bounds.found(context.txn, is_empty=all_counted)
+            if events[0]:
+                write_setting(context.txn, *events)
     return new
 
 

@@ -83,7 +83,8 @@ REDIS_READS = f"""
     pubsub|shardchannels; pubsub|shardnumsub c; ping; echo a; hello; client|id; client|info;
     client|list; client|kill laddr {HOST}:1; client|setname a; client|getname;
     client|setinfo lib-name a; client|no-evict on; client|no-touch on; client|reply on; info; time;
-    wait 0 0; config|get *; slowlog|get; module|list; function|flush; command; command|count;
+    wait 0 0; config|get *; config|set notify-keyspace-events E;
+    slowlog|get; module|list; function|flush; command; command|count;
     command|list; command|info get; command|docs get; command|getkeys get k; select 0; reset;
     auth {ROOT_KEY}; quit"""
 

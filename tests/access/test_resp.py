@@ -31,7 +31,7 @@ ANY_KEY = {
 }
 """Every other command that the node answers must be refused to a key of one namespace."""
 ABOVE_WRITE = {"flushall", "client|kill"}
-ALSO_WRITE = {"watch", "publish", "spublish"}
+ALSO_WRITE = {"watch", "publish", "spublish", "config|set"}
 SCOPES = {right: (right, "redis3") for right in ("read", "write", "admin")} | {"all": ("admin",)}
 
 
@@ -160,6 +160,25 @@ async def test_a_message_reaches_those_who_may_read_its_namespace(nodes):
         assert await writer("PUBLISH news 3") == [2]
         assert await reader("PING") == [[b"message", b"news", b"3"]]
         assert [each[2] for each in await everything(*["PING"] * 3)] == [b"4", b"script", b"3"]
+
+
+async def test_keyspace_notifications_name_only_keys_that_the_subscriber_may_read(nodes):
+    setting = "CONFIG SET notify-keyspace-events"
+    async with (
+        connect(nodes, "all", 4) as admin,
+        connect(nodes, "write", 3) as writer,
+        connect(nodes, "read", 3) as reader,
+    ):
+        assert await writer(f"{setting} E$") == ["NOPERM"]
+        assert await admin(f"{setting} E$") == [OK]
+        assert await writer(f"{setting} $E", f"{setting} E") == [OK, "NOPERM"]
+        replies = await reader("SELECT 0", "CONFIG GET notify-keyspace-events", "SELECT 3")
+        assert replies[1][1] == b"$E"
+        await reader("PSUBSCRIBE __key*")
+        await admin("SET hidden 1")
+        await writer("SET shown 1")
+        assert (await reader("PING"))[0][2:] == [b"__keyevent@3__:set", b"shown"]
+        assert await admin(f"{setting} E") == [OK]
 
 
 async def test_a_subscriber_ends_with_its_key_and_a_reader_cannot_publish_by_script(nodes):

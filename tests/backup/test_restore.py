@@ -21,6 +21,7 @@ from flo.wire.routing import partition_of
 from flo.wire.run_terms import Next
 from flo.wire.status import Reason, Refusal
 from tests.access.kit import running
+from tests.access.wires import resp
 from tests.backup.restore_kit import (
     APART,
     back_up,
@@ -58,6 +59,8 @@ async def live(folder):
     old = SimpleNamespace(folder=folder, backups=folder / "backups")
     async with running(folder, 3) as nodes, client_of(nodes) as client:
         await fill(client)
+        async with resp(nodes.endpoint()) as redis:
+            assert await redis("CONFIG SET notify-keyspace-events Ex") == [b"OK"]
         old.first_ms = await back_up(nodes, old.backups)
         await client.kv.put("between", b"cuts")
         await client.secrets.set("TOKEN", "sealed")
@@ -89,6 +92,8 @@ async def test_a_restored_cluster_serves_and_is_backed_up_again(old, tmp_path, c
     async with restored([old.backups, "--partitions", partitions], tmp_path / "a", count) as nodes:
         assert (nodes.report["at_ms"], nodes.report["replication"]) == (old.last_ms, min(3, count))
         assert (nodes.report["objects"] is None) == (partitions == 2)
+        async with resp(nodes.endpoint(), old.key) as redis:
+            assert (await redis("CONFIG GET notify-keyspace-events"))[0][1] == b"xE"
         async with client_of(nodes) as client:
             assert await has_all(client)
             if count > 1:

@@ -3,7 +3,7 @@
 import re
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from typing import NamedTuple
 
 from tests.resp.area import header, shape, unordered
@@ -13,6 +13,8 @@ from tests.resp.scenarios import DATABASES, Step
 
 SPREAD = "default"
 _SHRINK_S = 20
+_NOTIFICATION = (b"notification",)
+_END = b"__key:end"
 _SCAN_WIDTHS = {b"SCAN": 1, b"ZSCAN": 2} | {
     name: width for area in AREAS for name, width in area.scans.items()
 }
@@ -47,6 +49,8 @@ class Comparison(NamedTuple):
     ports: Ports
     protocol: int
     is_spread: bool = False
+    events: str = ""
+    """Flags of `notify-keyspace-events`, whose messages are then compared too."""
 
     def check(self, steps: Sequence[Step], title: str = "") -> None:
         """Fails with the fewest steps that still show the first difference."""
@@ -80,7 +84,11 @@ class Comparison(NamedTuple):
                 empty(inspector, database)
             for each in clients:
                 assert each.call(f"SELECT {first}").text == b"OK"
+            if self.events:
+                listener = stack.enter_context(listening(port, self.events, self.protocol))
             yield from _unpack_transactions(_exchange(clients, steps))
+            if self.events:
+                yield from ((_NOTIFICATION, each) for each in heard(listener, inspector))
             for database in databases:
                 yield from _contents(inspector, database)
 
@@ -104,6 +112,28 @@ def empty(client: Connection, database: int | str) -> None:
     assert client.call(f"SELECT {database}").text == b"OK"
     if keys := client.call("KEYS *").texts:
         assert client.call("DEL", *keys).kind == b":"
+
+
+@contextmanager
+def listening(port: int, flags: str, protocol: int = 2) -> Iterator[Connection]:
+    """A subscriber of all keyspace notifications, which are on meanwhile."""
+    with closing(Connection(port)) as setter, closing(Connection(port, protocol)) as listener:
+        assert setter.call(f"CONFIG SET notify-keyspace-events {flags}").text == b"OK"
+        try:
+            assert listener.call("PSUBSCRIBE __key*").texts[0] == b"psubscribe"
+            yield listener
+        finally:
+            setter.call("CONFIG SET notify-keyspace-events", b"")
+
+
+def heard(listener: Connection, other: Connection) -> Iterator[Reply]:
+    """The messages so far, and a last one that marks their end."""
+    other.call("PUBLISH", _END, b"")
+    while True:
+        message = listener.read()
+        yield message
+        if message.texts[2] == _END:
+            return
 
 
 def _exchange(clients: list[Connection], steps: Sequence[Step]) -> Iterator[tuple[Step, Reply]]:

@@ -18,6 +18,7 @@ SCRIPTS = (
     "CLIENT NO-EVICT ON; CLIENT NO-EVICT X",
     "CLIENT KILL ID 99999999; CLIENT LIST ID 99999999",
     "CONFIG GET databases; CONFIG GET maxmemory-pol*; CONFIG GET nothing; INFO nothing",
+    "CONFIG SET notify-keyspace-events q; CONFIG SET notify-keyspace-events E x",
     "COMMAND GETKEYS MSET a 1 b 2; COMMAND GETKEYS PING a; COMMAND GETKEYS GET a b",
     "COMMAND INFO nothing; COMMAND DOCS nothing",
     "ROLE; WAIT 0 0; WAIT x 0; FUNCTION FLUSH; MODULE LIST; SLOWLOG GET 0",

@@ -1,5 +1,6 @@
 """Random sequences of commands get the same replies from Redis and Flo, and leave the same data."""
 
+from random import Random
 from secrets import randbits
 
 import pytest
@@ -20,6 +21,19 @@ def test_same_replies(ports, protocol, is_spread, fixed, fresh, only_seed):
     for seed in chosen if only_seed is None else [only_seed]:
         steps = Scenario(seed, protocol, is_spread=is_spread).steps
         Comparison(ports, protocol, is_spread).check(steps, f"pytest tests/resp --seed {seed}")
+
+
+@pytest.mark.parametrize(
+    ("fixed", "fresh"), [(4, 0), pytest.param(100, 100, marks=pytest.mark.long)]
+)
+def test_same_notifications(ports, protocol, fixed, fresh, only_seed):
+    chosen = [*range(100, 100 + fixed), *(randbits(48) for _ in range(fresh))]
+    for seed in chosen if only_seed is None else [only_seed]:
+        rng = Random(seed)
+        some = "".join(rng.sample("g$lshzxtn", 5)) + rng.choice("KE")
+        comparison = Comparison(ports, protocol, events="KEAn" if seed % 4 else some)
+        steps = Scenario(seed, protocol, is_spread=False).steps
+        comparison.check(steps, f"pytest tests/resp --seed {seed}")
 
 
 def test_difference_is_found_and_shrunk(ports):

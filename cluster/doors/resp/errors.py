@@ -46,7 +46,7 @@ _INSTEAD: Final = {
     ),
     "use the JSON documents of Flo's own client": "JSON.",
     "keep an index in a sorted set": "FT.",
-    "settings are in flo.toml": "CONFIG|SET CONFIG|RESETSTAT CONFIG|REWRITE",
+    "settings are in flo.toml": "CONFIG|RESETSTAT CONFIG|REWRITE",
     "turn client-side caching off": (
         "CLIENT|TRACKING CLIENT|TRACKINGINFO CLIENT|CACHING CLIENT|GETREDIR"
     ),

@@ -5,19 +5,17 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Final
 
+from cluster.doors.resp.config import CONFIG_COMMANDS
 from cluster.doors.resp.spread import flush_all
 from cluster.doors.resp.steps import NodeCommand, request, run_all
 from cluster.doors.resp.subscriptions import CHANNEL, PATTERN, SHARD
 from cluster.primitives.redis.numbers import to_int
-from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import (
     EMPTY_ARRAY,
     OK,
     CommandError,
-    bulk,
     bulks,
     integer,
-    mapping,
     verbatim,
 )
 from flo._util.system import resident_bytes
@@ -33,7 +31,6 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
 
 REDIS_VERSION: Final = "7.2.0"
-_PATTERN_BYTES_MAX: Final = 512
 _BRIEFLY: Final = CallContext(deadline_ms=300)
 
 
@@ -109,27 +106,6 @@ def _keyspace(client: Client) -> Steps[dict[str, object]]:
     return fields
 
 
-def _config(client: Client, words: Words) -> bytes:
-    limits = client.server.config.limits
-    settings = {
-        b"appendonly": b"yes",
-        b"appendfsync": b"always",
-        b"save": b"",
-        b"databases": b"%d" % len(client.server.databases),
-        b"maxclients": b"%d" % limits.connections_max,
-        b"maxmemory": b"0",
-        b"maxmemory-policy": b"noeviction",
-        b"notify-keyspace-events": b"",
-        b"proto-max-bulk-len": b"%d" % limits.value_bytes_max,
-        b"timeout": b"0",
-    }
-    if sum(len(word) + 1 for word in words[2:]) > _PATTERN_BYTES_MAX:
-        raise CommandError(f"ERR the patterns have more than {_PATTERN_BYTES_MAX} bytes")
-    patterns = [Pattern(word.lower()) for word in words[2:]]
-    names = [name for name in settings if any(each.matches(name) for each in patterns)]
-    return mapping({name: bulk(settings[name]) for name in names}, client.resp3)
-
-
 def _time(client: Client, _words: Words) -> bytes:
     seconds, ms = divmod(client.server.clock.wall_ms(), 1000)
     return bulks([b"%d" % seconds, b"%d" % (1000 * ms)])
@@ -156,7 +132,7 @@ SERVER_COMMANDS: Final[list[Command]] = [
     NodeCommand("TIME", 1, _time, "Returns the time of this node."),
     NodeCommand("WAIT replicas timeout", 3, _wait, "Tells at once how many followers have it."),
     NodeCommand("FLUSHALL [ASYNC|SYNC]", -1, flush_all, "Empties all databases.", "write admin"),
-    NodeCommand("CONFIG|GET pattern [pattern ...]", -3, _config, "Returns settings.", "admin"),
+    *CONFIG_COMMANDS,
     NodeCommand("SLOWLOG|GET [count]", -2, _none, "Returns an empty list.", "admin"),
     NodeCommand("MODULE|LIST", 2, _none, "Returns an empty list.", "admin"),
     NodeCommand("FUNCTION|FLUSH [ASYNC|SYNC]", -2, _done, "Has no effect."),

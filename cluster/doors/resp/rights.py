@@ -42,5 +42,5 @@ def refusal_of(client: Client, row: Command) -> Refusal | None:
         return None
     if name in _EVERYWHERE:
         return caller.refuse_right(ADMIN, None, name)
-    right = _OF_CHANNELS.get(name.partition("|")[0], 0)
+    right = WRITE if name == "config|set" else _OF_CHANNELS.get(name.partition("|")[0], 0)
     return caller.refuse_right(right, client.space.namespace if right else None, name)

@@ -6,8 +6,11 @@ import re
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
+from cluster.primitives.kv.notifier import KEYEVENT, KEYSPACE
 from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import CommandError, bulk
+from cluster.routing.notifications import NOTIFY
+from cluster.state.packing import unpack
 from flo.wire.messages.access import READ
 
 if TYPE_CHECKING:
@@ -154,6 +157,9 @@ class Subscriptions:
         if question[0] == DELIVER:
             messages = cast("tuple[tuple[int, bytes, bytes], ...]", question[2])
             work = self._deliver(cast(bytes, question[1]), messages)
+        elif question[0] == NOTIFY:
+            numbers, flags = cast("tuple[int, ...]", question[2]), cast(int, question[3])
+            work = self._notify(cast(bytes, question[1]), numbers, flags, cast(bytes, question[4]))
         elif question[0] == COUNT:
             names = cast("Words", question[3])
             work = self._count(cast("Scope", question[1]), cast(int, question[2]), names)
@@ -185,6 +191,22 @@ class Subscriptions:
                     yield 1 + len(body) // _BYTES_PER_WORK
             counts.append(count)
         return tuple(counts)
+
+    def _notify(
+        self, namespace: bytes, numbers: tuple[int, ...], flags: int, packed: bytes
+    ) -> Work:
+        """The messages belong to the namespace of the keys, so only its readers get them."""
+        words = cast("Words", unpack(packed)) if self.nbytes else ()
+        messages: list[tuple[int, bytes, bytes]] = []
+        for at in range(0, len(words), 2):
+            name, key = words[at], words[at + 1]
+            for number in numbers:
+                if flags & KEYSPACE:
+                    messages.append((CHANNEL, b"__keyspace@%d__:%b" % (number, key), name))
+                if flags & KEYEVENT:
+                    messages.append((CHANNEL, b"__keyevent@%d__:%b" % (number, name), key))
+        yield from self._deliver(namespace, tuple(messages))
+        return ()
 
     def _globs_for(self, channel: bytes) -> list[_Glob]:
         found: list[_Glob] = []

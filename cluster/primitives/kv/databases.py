@@ -70,6 +70,8 @@ class Ledger:
 
 def account(context: Context, full: bytes, old: Record | None, new: Record | None) -> None:
     """Call this before the stored record `old` is replaced; None stands for no record."""
+    if context.events is not None:
+        context.events.note_change(full, old, new)
     if old is not None and old.head and (new is None or new.head[:ID_BYTES] != old.head[:ID_BYTES]):
         if old.kind == STREAM:
             context.drop_stream_of(full)

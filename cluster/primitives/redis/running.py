@@ -6,6 +6,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import NEWEST
+from cluster.primitives.redis.event_rules import run_observed
 from cluster.primitives.redis.replies import CommandError, TooMuchError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.state.commands import REPLIES
@@ -98,10 +99,10 @@ def _run(db: Database, row: Command | None, words: Words) -> bytes:
 
 def run_row(db: Database, row: Command, words: Words) -> bytes:
     """Runs a command without a mistake in its words. Raises `CommandError`."""
-    function, scripting = row.run, db.scripting
+    function, scripting, context = row.run, db.scripting, db.context
     assert function is not None, "only the node serves this command"
     if row.is_write:
-        if db.context is None:
+        if context is None:
             raise CommandError("ERR a read cannot carry a command that writes")
         if not db.words_fit:
             for at in range(2, len(words)):
@@ -110,6 +111,8 @@ def run_row(db: Database, row: Command, words: Words) -> bytes:
             return scripting.record(db, row, words)
     if scripting is None and row.is_script:
         raise CommandError("ERR a request with scripts needs the flag SCRIPTED")
+    if context is not None and context.events is not None:
+        return run_observed(db, row, words, context.events)
     return function(db, words)
 
 

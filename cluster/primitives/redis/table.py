@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.redis.event_setting import EVENT_INTERNALS
 from cluster.primitives.redis.expiring import EXPIRY_COMMANDS
 from cluster.primitives.redis.hashes import HASH_COMMANDS
 from cluster.primitives.redis.keys import KEY_COMMANDS, WATCH
@@ -53,5 +54,7 @@ def look_up(commands: dict[bytes, Command], words: Words) -> Command | None:
 
 
 PUBLIC: Final = by_name(list(GROUPS.values()))
-COMMANDS: Final = PUBLIC | by_name([INTERNAL_COMMANDS, SCRIPT_INTERNALS, STREAM_INTERNALS])
+COMMANDS: Final = PUBLIC | by_name(
+    [INTERNAL_COMMANDS, SCRIPT_INTERNALS, STREAM_INTERNALS, EVENT_INTERNALS]
+)
 """With those that only nodes send."""

@@ -174,7 +174,7 @@ def test_randomkey_reaches_all_of_many_keys(send):
 def test_commands_that_are_not_served_name_a_remedy(send):
     script, setting, module = send("FCALL x 0", "config set a b", "JSON.GET a")
     assert script.startswith("ERR 'FCALL' is not served by Flo: ")
-    assert setting == "ERR 'CONFIG SET' is not served by Flo: settings are in flo.toml"
+    assert setting.startswith("ERR 'CONFIG SET a' is not served by Flo: it sets only notify-")
     assert module.startswith("ERR 'JSON.GET' is not served")
     served = [row.name for rows in GROUPS.values() for row in rows if not row.is_sub]
     assert not [name for name in served if not_served((name.encode(),))]

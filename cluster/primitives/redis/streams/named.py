@@ -97,7 +97,7 @@ def find_stream(db: Database, key: bytes) -> Named | None:
     record = db.find(key)
     if record is not None and record.kind != STREAM:
         raise CommandError(WRONG_TYPE)
-    stream = _stored(db, key)
+    stream = stored_stream(db, key)
     if stream is None or (stream.has_key and record is None):
         return None
     return Named(db, key, stream)
@@ -118,7 +118,7 @@ def make_room(db: Database, key: bytes) -> bytes:
     """Deletes a key in favour of a stream; returns the full key for that."""
     _check_name(db, key)
     check_not_engine(db, key)
-    other, full = _stored(db, key), _STREAMS + db.prefix + key
+    other, full = stored_stream(db, key), _STREAMS + db.prefix + key
     if other is not None and not other.has_key:
         raise CommandError("ERR a client of Flo has made a stream of the new name: delete it there")
     db.delete(key)
@@ -151,7 +151,7 @@ def quoted(word: bytes) -> str:
     return word[:KEY_BYTES_MAX].partition(b"\x00")[0].decode("utf-8", "surrogateescape")
 
 
-def _stored(db: Database, key: bytes) -> Stream | None:
+def stored_stream(db: Database, key: bytes) -> Stream | None:
     full, context = _STREAMS + db.prefix + key, db.context
     if context is None:
         return read_object(db.txn, full, decode_stream)

@@ -148,6 +148,12 @@ def keys_of(words: Words) -> Words:
         return ()
 
 
+def consumer_of(words: Words) -> tuple[bytes, bytes]:
+    """The group and the consumer of XREADGROUP. Raises `CommandError`."""
+    read = _Read(words)
+    return read.group or b"", read.consumer
+
+
 def blocks(words: Words) -> Wait | None:
     read = _Read(words)
     if read.timeout_ms < 0:

@@ -1,0 +1,130 @@
+"""CONFIG GET and CONFIG SET. Each partition keeps `notify-keyspace-events`, since its leader makes
+the events. Nothing is raised in steps: a transaction would lose its other replies."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, cast
+
+from cluster.doors.resp.errors import refused
+from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, run_all, values_of
+from cluster.gate.ask import Ask
+from cluster.levels import LARGE_REDIS
+from cluster.primitives.redis import event_setting
+from cluster.primitives.redis.patterns import Pattern
+from cluster.primitives.redis.replies import OK, SYNTAX, CommandError, bulk, error, mapping, shown
+from cluster.state.packing import pack
+from flo.wire.messages.access import WRITE
+from flo.wire.messages.engine_terms import ENGINE
+from flo.wire.messages.redis import RedisRead, RedisWrite
+from flo.wire.resp import decode_reply
+from flo.wire.status import Refusal
+
+if TYPE_CHECKING:
+    from cluster.doors.resp.client import Client
+    from cluster.doors.resp.steps import Steps
+    from cluster.primitives.redis.command import Command, Words
+
+_EVENTS: Final = b"notify-keyspace-events"
+_PATTERN_BYTES_MAX: Final = 512
+
+
+def _get(client: Client, words: Words) -> bytes | Steps[bytes]:
+    limits = client.server.config.limits
+    settings = {
+        b"appendonly": b"yes",
+        b"appendfsync": b"always",
+        b"save": b"",
+        b"databases": b"%d" % len(client.server.databases),
+        b"maxclients": b"%d" % limits.connections_max,
+        b"maxmemory": b"0",
+        b"maxmemory-policy": b"noeviction",
+        _EVENTS: b"",
+        b"proto-max-bulk-len": b"%d" % limits.value_bytes_max,
+        b"timeout": b"0",
+    }
+    if sum(len(word) + 1 for word in words[2:]) > _PATTERN_BYTES_MAX:
+        raise CommandError(f"ERR the patterns have more than {_PATTERN_BYTES_MAX} bytes")
+    patterns = [Pattern(word.lower()) for word in words[2:]]
+    names = [name for name in settings if any(each.matches(name) for each in patterns)]
+    found = {name: bulk(settings[name]) for name in names}
+    return _with_events(client, found) if _EVENTS in found else mapping(found, client.resp3)
+
+
+def _with_events(client: Client, found: dict[bytes, bytes]) -> Steps[bytes]:
+    """After a CONFIG SET that has reached only some partitions, it shows the flags that all have.
+    So a program that reads them first sets them again."""
+    settings, refusal = yield from _read(client)
+    if refusal is not None and not settings:
+        return refused(refusal, may_repeat=False)
+    flags = settings[0][1]
+    for _, others in settings:
+        flags &= others
+    return mapping(found | {_EVENTS: bulk(event_setting.letters_of(flags))}, client.resp3)
+
+
+def _read(client: Client) -> Steps[tuple[list[tuple[int, int]], Refusal | None]]:
+    """Version and flags of the partitions that answer, and why another does not."""
+    # The setting is the same in every namespace, so the key's own will do.
+    namespace = next(iter(client.caller.grant.rights), ENGINE)
+    packed, count = pack(((event_setting.GET,),)), client.server.config.partition_count
+    asks = [Ask(RedisRead(namespace, at, 0, packed), None, ASKER) for at in range(count)]
+    outcomes = yield from run_all(asks)
+    settings: list[tuple[int, int]] = []
+    refusal: Refusal | None = None
+    for outcome in outcomes:
+        if isinstance(outcome, Refusal):
+            refusal = outcome
+        elif isinstance(reply := decode_reply(outcome.replies[0]), list):
+            settings.append((cast(int, reply[0]), cast(int, reply[1])))
+        else:  # The leader runs an earlier release.
+            settings.append((0, 0))
+    return settings, refusal
+
+
+def _set(client: Client, words: Words) -> Steps[bytes]:
+    if len(words) % 2:
+        raise CommandError(SYNTAX)
+    for name in words[2::2]:
+        if name.lower() != _EVENTS:
+            raise CommandError(
+                f"ERR 'CONFIG SET {shown(name)}' is not served by Flo: it sets only"
+                f" {_EVENTS.decode()}; other settings are in flo.toml"
+            )
+    if len(words) > 4:
+        raise CommandError(
+            f"ERR CONFIG SET failed (possibly related to argument '{shown(words[4])}') - duplicate"
+            " parameter"
+        )
+    return _set_events(client, event_setting.flags_of(words[3]), bytes(sorted(set(words[3]))))
+
+
+def _set_events(client: Client, flags: int, letters: bytes) -> Steps[bytes]:
+    settings, refusal = yield from _read(client)
+    if refusal is None and set(settings) == {(settings[0][0], flags)}:
+        return OK  # Programs set it at each start, also with a key of one database.
+    refusal = refusal or client.caller.refuse_right(WRITE, None, f"a change of {_EVENTS.decode()}")
+    if refusal is not None:
+        return refused(refusal, may_repeat=False)
+    packed = pack(((event_setting.SET, b"%d" % (max(settings)[0] + 1), letters),))
+    asks = [Ask(RedisWrite(ENGINE, at, 0, packed), None, ASKER) for at in range(len(settings))]
+    try:
+        yield from values_of(asks)
+    except CommandError as failure:
+        return error(str(failure))
+    except RefusedError as denial:
+        return refused(cast(Refusal, denial.args[0]), may_repeat=False)
+    return OK
+
+
+_SET: Final = NodeCommand(
+    "CONFIG|SET notify-keyspace-events flags",
+    -4,
+    _set,
+    "Chooses the keyspace notifications of the cluster.",
+    "admin",
+)
+_SET.level = LARGE_REDIS
+CONFIG_COMMANDS: Final[list[Command]] = [
+    NodeCommand("CONFIG|GET pattern [pattern ...]", -3, _get, "Returns settings.", "admin"),
+    _SET,
+]
