@@ -47,12 +47,12 @@ def dead_letters_of(
     txn: "ReadTransaction", names: tuple[bytes, bytes, bytes], group: "Group", now_ms: int
 ) -> int:
     """Those whose records are still in the stream. A number above `_COUNTED_MAX` may include
-    some that were trimmed since the group was last used."""
+    some that were deleted, or trimmed since the group was last used."""
     stream = find_stream(txn, names[0], names[1], now_ms) if group.letters else None
     if stream is None:
         return 0
     counted = 0
-    for _ in letters.scan(txn, group, stream.first):
+    for _ in letters.remaining(txn, stream, group):
         counted += 1
         if counted > _COUNTED_MAX:
             return group.letters

@@ -14,6 +14,7 @@ FORMS = (
     f"XADD stream [NOMKSTREAM|{_TRIM}] new_id member value",
     f"XTRIM stream [{_TRIM}]",
     "XTRIM stream MAXLEN length",
+    *("XDEL stream id [id] [id]",) * 2,
     "XLEN stream",
     "XRANGE stream lowest_id highest_id [COUNT count]",
     "XREVRANGE stream highest_id lowest_id [COUNT count]",
@@ -64,6 +65,8 @@ def fill(arguments) -> list[Command]:
         for consumer in words("a b"):
             read = (b"XREADGROUP", b"GROUP", group, consumer, b"COUNT", b"%d" % rng.randint(1, 4))
             commands.append((*read, b"STREAMS", key, b">"))
+    if rng.random() < 0.5:
+        commands.append((b"XDEL", key, *rng.sample(ids, rng.randint(1, 6))))
     return commands
 
 
@@ -132,6 +135,10 @@ AREA = Area(
     normalisers={b"XPENDING": _pending, b"XINFO": _info},
     scripts=(
         "XADD a 1 f v; XADD a 2 f v; XDEL a 1 7; XRANGE a - +; DEL a",
+        "XADD a 1 f v; XADD a 2 f v; XDEL a 2; XADD a 2 f v; XREAD STREAMS a 1; XADD a 2-* f v",
+        "; ".join(f"XADD a {n} f v" for n in range(1, 451))
+        + "; XDEL a 50 101 102 250 450; XTRIM a MAXLEN ~ 347; XTRIM a MAXLEN ~ 346;"
+        " XTRIM a MAXLEN ~ 0 LIMIT 97; XTRIM a MAXLEN ~ 0 LIMIT 98; XTRIM a MAXLEN 170",
         "; ".join(f"XADD a {n} f v" for n in range(1, 301)) + "; XTRIM a MAXLEN 7",
         "MULTI; XREAD BLOCK 0 STREAMS a $; XGROUP CREATE a g $ MKSTREAM;"
         " XREADGROUP GROUP g c BLOCK 0 STREAMS a >; EXEC; TYPE a; OBJECT ENCODING a",

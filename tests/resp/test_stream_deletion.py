@@ -1,4 +1,4 @@
-"""XDEL, which Flo serves for the oldest entries of a stream."""
+"""XDEL at the front of a stream, which trims it, and elsewhere."""
 
 from random import Random
 
@@ -17,8 +17,13 @@ def test_the_oldest_entries_are_deleted_as_in_redis(redis, flo):
         assert flo.call(command).raw == redis.call(command).raw, command
 
 
-def test_a_later_entry_is_refused_and_nothing_is_deleted(flo):
-    for n in (1, 2, 3):
-        flo.call(f"XADD a {n} f v")
-    assert b"at its front only" in flo.call("XDEL a 1 3").text
-    assert flo.call("XLEN a").raw == b":3\r\n"
+def test_consumers_delete_what_they_finish_in_any_order(redis, flo):
+    rng, ids = Random(2), list(range(1, 81))
+    commands = [f"XADD a {n} f v" for n in ids]
+    commands += ["XGROUP CREATE a g 0", "XREADGROUP GROUP g c COUNT 60 STREAMS a >"]
+    rng.shuffle(ids)
+    for n in ids:
+        commands += rng.sample([f"XACK a g {n}", f"XDEL a {n}", "XPENDING a g"], 3)
+        commands += ["XLEN a", "XREVRANGE a + - COUNT 2", f"XREAD COUNT 1 STREAMS a {n}"]
+    for command in [*commands, "XADD a 80 f v"]:
+        assert flo.call(command).raw == redis.call(command).raw, command

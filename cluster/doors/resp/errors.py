@@ -21,7 +21,7 @@ _INSTEAD: Final = {
     "use EVAL": "FUNCTION FCALL FCALL_RO MODULE",
     "a script ends by itself within a second, and has no debugger": "SCRIPT|KILL SCRIPT|DEBUG",
     "read the values, and compute this in the client": "LCS",
-    "a stream loses records at its front only. Use XTRIM": "XSETID",
+    "the last id only grows. Use XADD with that id, then XDEL": "XSETID",
     "every write is on disk before its reply": "SAVE BGSAVE BGREWRITEAOF LASTSAVE WAITAOF",
     "nodes replicate by themselves; connect to any node as to a single Redis": (
         "REPLICAOF SLAVEOF FAILOVER PSYNC SYNC REPLCONF CLUSTER ASKING READONLY READWRITE"

@@ -205,7 +205,7 @@ def nack(context: Context, command: NackCommand) -> Result:
         entry = work.find(of)
         if entry is None or not entry.is_leased_to(consumer):
             continue
-        if of < work.stream.first:
+        if work.is_gone(of):
             work.drop(of, entry)
         else:
             work.give_back(of, entry, delay_ms)
@@ -264,7 +264,7 @@ def requeue(context: Context, command: RequeueCommand) -> Result:
     for each in ids:
         of = (each[0], each[1])
         letter = letters.find(context.txn, work.group, of)
-        if letter is None or of < work.stream.first:
+        if letter is None or work.is_gone(of):
             continue
         letters.forget(context, work.group, of)
         entry = letter.moved(state, due_ms)
@@ -281,7 +281,7 @@ def purge(context: Context, command: GroupCommand) -> Result:
     work = find_group(context, namespace, stream, name)
     if work is None:
         return 0, 0
-    count = sum(1 for _ in letters.scan(context.txn, work.group, work.stream.first))
+    count = sum(1 for _ in letters.remaining(context.txn, work.stream, work.group))
     letters.forget_all(context, work.group)
     work.finish()
     return 0, count

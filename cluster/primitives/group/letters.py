@@ -2,7 +2,8 @@
 
 A dead letter is copied to the stream `<stream>.dlq`, which knows nothing more of it. The group also
 keeps the record's last entry, so that it can deliver the record again under its own id. It forgets
-the entry when the record is trimmed, and the oldest one when there are too many.
+the entry when the record is trimmed, and the oldest one when there are too many. That of a deleted
+record stays until then, but is left out of lists and counts.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.rows import DEAD
-from cluster.primitives.stream.rows import FIRST_ID
+from cluster.primitives.stream.rows import FIRST_ID, is_gone
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.context import Context
     from cluster.primitives.group.rows import Entry, Group
-    from cluster.primitives.stream.rows import Id
+    from cluster.primitives.stream.rows import Id, Stream
     from cluster.state.store import ReadTransaction
 
 LETTERS_MAX = 10_000
@@ -82,6 +83,15 @@ def scan(txn: ReadTransaction, group: Group, start: Id) -> Iterator[tuple[Id, En
     if group.letters:
         for key, entry in rows.scan_entries(txn, _prefix(group), start):
             yield rows.id_of_key(key), entry
+
+
+def remaining(
+    txn: ReadTransaction, stream: Stream, group: Group, start: Id = FIRST_ID
+) -> Iterator[tuple[Id, Entry]]:
+    """Like `scan`, for those whose records are still in the stream."""
+    for of, entry in scan(txn, group, max(start, stream.first)):
+        if not is_gone(txn, stream, of):
+            yield of, entry
 
 
 def _prefix(group: Group) -> bytes:

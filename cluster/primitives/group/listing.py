@@ -52,7 +52,8 @@ def _live(view: View, names: tuple[bytes, bytes], after: bytes) -> Iterator[_Fou
     start = head + after if after else b""
     for full, group in scan_objects(view.txn, head, start, decode_group):
         trimmed = group.pending + group.letters if group.swept < stream.first else 0
-        yield full[len(head) :], False, 1 + group.members + trimmed
+        deleted = group.due + group.letters if stream.deleted else 0
+        yield full[len(head) :], False, 1 + group.members + trimmed + deleted
 
 
 def _kept(view: View, names: tuple[bytes, bytes], after: bytes) -> Iterator[_Found]:

@@ -13,6 +13,7 @@ from cluster.primitives.group.members import find_member, scan_members
 from cluster.primitives.group.rows import Group, decode_group
 from cluster.primitives.group.take import DELIVERY
 from cluster.primitives.objects import name_of_id, object_key, read_object
+from cluster.primitives.stream.gaps import count_from
 from cluster.primitives.stream.pages import Page
 from cluster.primitives.stream.reads import PAGE_BYTES_MAX, find_stream, headers_of, recorded
 from cluster.primitives.stream.rows import (
@@ -24,7 +25,10 @@ from cluster.primitives.stream.rows import (
     find_content,
     find_record,
     get_record,
+    is_gone,
+    next_id,
     records_prefix,
+    scan_records,
     stream_name,
     unpack_ids,
 )
@@ -59,8 +63,8 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
     """The answer to a read or claim: `(0, stream name, records)`; for a claim also the id to
     continue from, None at the end. From level 5 on, each record also has its token and lane.
 
-    Records that were trimmed since are left out. The result stored for this sequence number may
-    belong to another command; it is returned unchanged.
+    Records that were trimmed or deleted since are left out. The result stored for this sequence
+    number may belong to another command; it is returned unchanged.
     """
     form = result[1] if len(result) > 1 else None
     if form not in (b"delivered", b"read", b"claimed"):
@@ -153,15 +157,13 @@ def group_info(
         if has_more:
             break
         consumers.append((name, member.entries - gone.get(name, 0), active))
-    lag = group.parked - parked_gone
-    if group.cursor < stream.last:
-        lag += stream.appended - max(group.cursor_ordinal, stream.removed)
+    lag = _lag(txn, found) - parked_gone
     described = _describe(group, tuple(consumers), lag, sum(gone.values()))
     if level < 5:
         return described
     dead = group.letters
-    if group.swept < stream.first:
-        dead = sum(1 for _ in letters.scan(txn, group, stream.first))
+    if group.swept < stream.first or stream.deleted:
+        dead = sum(1 for _ in letters.remaining(txn, stream, group))
     return *described, has_more, dead, group.retries
 
 
@@ -181,7 +183,7 @@ def dead_letters(
     stream, group, _ = found
     page, cursor = Page(names[1], max_bytes, PAGE_BYTES_MAX), None
     tokens: list[int] = []
-    for of, entry in letters.scan(txn, group, max(start, stream.first)):
+    for of, entry in letters.remaining(txn, stream, group, start):
         if len(tokens) == limit or not page.add(get_record(txn, stream.stream_id, of)):
             cursor = of
             break
@@ -199,6 +201,21 @@ def _describe(
 ) -> Result:
     settings = (group.ack_timeout_ms, group.max_deliver, group.max_standbys, group.slots)
     return 0, group.mode, settings, group.cursor, group.pending - gone, lag, consumers
+
+
+def _lag(txn: ReadTransaction, found: _Found) -> int:
+    """The records after the cursor and the parked ones, including parked ones that are trimmed."""
+    stream, group, prefix = found
+    lag = group.parked
+    if stream.deleted and group.parked:
+        for key, _ in islice(rows.scan_due(txn, prefix, stream.first), LOOKED_MAX):
+            lag -= is_gone(txn, stream, rows.id_of_key(key)) and rows.find_entry(txn, key) is None
+    if group.cursor >= stream.last:
+        return lag
+    if not stream.deleted:
+        return lag + stream.appended - max(group.cursor_ordinal, stream.removed)
+    following = next(scan_records(txn, stream, next_id(group.cursor)), None)
+    return lag + count_from(txn, stream, following)
 
 
 def _trimmed(txn: ReadTransaction, found: _Found) -> tuple[dict[bytes, int], int]:

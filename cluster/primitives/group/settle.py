@@ -86,7 +86,7 @@ def _apply(work: GroupWork, consumer: bytes, report: Report) -> bool:
 def _change(work: GroupWork, of: Id, entry: Entry, report: Report) -> bool:
     """Applies an outcome that leaves the record to the group."""
     _, _, _, outcome, ms = report
-    if of < work.stream.first:
+    if work.is_gone(of):
         work.drop(of, entry)
     elif outcome == Outcome.HELD:
         return _hold(work, of, entry, ms)

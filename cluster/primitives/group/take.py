@@ -44,6 +44,8 @@ CLAIM_LOOKED_MAX = 10_000
 """Entries that one claim scans."""
 UNFIT_MAX = 64
 """Records that one read skips, as they are too large for the client."""
+GONE_MAX = 1_000
+"""Entries and parked rows of deleted records that one read or claim removes."""
 
 DELIVERY: Final = Struct(">QQII")
 """A delivery in a result: id of the record, token, lane or `NO_SLOT`."""
@@ -105,6 +107,7 @@ class Choice:
 
     __slots__ = (
         "_cursor",
+        "_gone",
         "_idle",
         "_limit",
         "_moved",
@@ -126,6 +129,8 @@ class Choice:
         self._spent: list[tuple[Id, Entry]] = []
         self._unfit: list[Taken] = []
         self._parked: list[tuple[Id, int]] = []
+        self._gone: list[tuple[Id, int, Entry | None]] = []
+        """Deleted records that the group still knows: id, slot, and entry unless it is parked."""
         self._cursor: Head | None = None
         self._moved: set[int] | None = None
         """Slots that a claim takes over from another consumer."""
@@ -150,7 +155,10 @@ class Choice:
                 others.add(slot)
                 continue
             of, entry = rows.id_of_key(key), rows.find_entry(work.context.txn, key)
-            if entry is not None and work.is_spent(entry):
+            if work.stream.deleted and work.is_gone(of):
+                if not self._forget(of, slot, entry):
+                    return False
+            elif entry is not None and work.is_spent(entry):
                 if not self._bury(of, entry):
                     return False
             elif not self._take(get_head(work.context.txn, work.stream.stream_id, of), slot, entry):
@@ -205,8 +213,9 @@ class Choice:
             has_it = self._has(entry)
             if not has_it and not self._may_claim(entry, min_idle_ms):
                 continue
-            if not has_it and work.is_spent(entry):
-                if not self._bury(of, entry):
+            is_gone = work.is_gone(of)
+            if is_gone or (not has_it and work.is_spent(entry)):
+                if not (self._forget(of, entry.slot, entry) if is_gone else self._bury(of, entry)):
                     return of
                 continue
             head = get_head(work.context.txn, work.stream.stream_id, of)
@@ -223,6 +232,8 @@ class Choice:
     def deliver(self) -> bytes:
         """Leases the selected records; returns the packed deliveries, or up to level 4 the ids."""
         work, group = self._work, self._work.group
+        if self._gone:
+            self._drop_gone()
         for of, entry in self._spent:
             if not work.may_bury():
                 # The remaining ones stay due: another read continues with them.
@@ -320,6 +331,20 @@ class Choice:
     def _bury(self, of: Id, entry: Entry) -> bool:
         self._spent.append((of, entry))
         return len(self._spent) < DEAD_LETTERS_MAX
+
+    def _forget(self, of: Id, slot: int, entry: Entry | None) -> bool:
+        self._gone.append((of, slot, entry))
+        return len(self._gone) < GONE_MAX
+
+    def _drop_gone(self) -> None:
+        work = self._work
+        for of, slot, entry in self._gone:
+            if entry is None:
+                work.unpark(rows.entry_key(work.prefix, of), slot)
+            else:
+                work.drop(of, entry)
+        if len(self._gone) == GONE_MAX:
+            work.context.touch(work.topic, 1)  # Another read continues behind them.
 
     # --- claims ---
 

@@ -44,6 +44,7 @@ from cluster.primitives.stream.rows import (
     encode_headers,
     get_record,
     is_before,
+    is_gone,
 )
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
@@ -256,6 +257,10 @@ class GroupWork:
     def find(self, of: Id) -> Entry | None:
         return rows.find_entry(self.context.txn, rows.entry_key(self.prefix, of))
 
+    def is_gone(self, of: Id) -> bool:
+        """Whether the record of an entry is trimmed or deleted."""
+        return is_gone(self.context.txn, self.stream, of)
+
     def lease(self, head: Head, consumer: bytes, slot: int, before: Entry | None) -> int:
         """Delivers a record: for the first time, or again if it has an entry. Returns the token of
         the delivery."""
@@ -402,6 +407,8 @@ class GroupWork:
         entry."""
         self._letters -= 1
         self.drop(of, entry)
+        if self.stream.deleted and self.is_gone(of):
+            return
         if self._can_copy:
             self._copy(of, entry)
         if self.context.level >= 5:
@@ -604,7 +611,7 @@ def entry_due(context: Context, what: bytes) -> None:
         raise corrupt(Table.GROUP_PENDING, what, "a timer without its entry")
     of = rows.id_of_key(what)
     entry.due_ms = NEVER_MS  # This timer has run.
-    if of < work.stream.first:
+    if work.is_gone(of):
         work.drop(of, entry)
     else:
         work.give_back(of, entry)

@@ -1,7 +1,7 @@
 """Reads ahead of a group's cursor, so that most reads of the group need no scan.
 
 Records never change, and are added only at the end. So a head that was read stays the next one
-until its record is trimmed.
+until its record is trimmed, or the stream gets a gap.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _SCANNED_BYTES_MAX: Final = 64 << 10
 class ReadAhead:
     """The heads of some consecutive records of a stream."""
 
-    __slots__ = ("_after", "_at", "_ended_at", "_heads", "_stream")
+    __slots__ = ("_after", "_at", "_deletions", "_ended_at", "_heads", "_stream")
 
     def __init__(self, stream: Stream) -> None:
         self._stream = stream
@@ -40,6 +40,7 @@ class ReadAhead:
         """The head at `_at` is that of the first record after this id."""
         self._ended_at = -1
         """If the last scan has reached the end: how many records were appended until then."""
+        self._deletions = stream.deletions
 
     def following(self, txn: ReadTransaction, after: Id, wanted: int) -> Head | None:
         """The first remaining record after an id. The caller expects to ask for `wanted` records,
@@ -47,6 +48,9 @@ class ReadAhead:
         stream, heads = self._stream, self._heads
         if not stream.count:
             return None
+        if self._deletions != stream.deletions:
+            heads.clear()
+            self._deletions, self._ended_at = stream.deletions, -1
         if self._at < len(heads) and _is_same(heads[self._at].id, after):
             self._at += 1
             self._after = after

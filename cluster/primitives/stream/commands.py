@@ -12,6 +12,7 @@ from cluster.levels import HISTORY
 from cluster.primitives.group.kept import keep_settings
 from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.objects import forget_id, name_id, object_key
+from cluster.primitives.stream.gaps import count_from, gaps_prefix
 from cluster.primitives.stream.keys import live_stream, remove_key, renew_key
 from cluster.primitives.stream.rows import (
     FIRST_ID,
@@ -140,7 +141,7 @@ def trim(context: Context, command: TrimCommand) -> Result:
         max_bytes,
     )
     kept = find_first_kept(context.txn, stream, bounds)
-    removed = (stream.appended if kept is None else kept.ordinal) - stream.removed
+    removed = stream.count - count_from(context.txn, stream, kept)
     if removed and not dry_run:
         remove_before(context, stream, kept, rows=SWEPT_MIN)
         context.streams.changed(full, stream)
@@ -208,6 +209,8 @@ def drop_stream(context: Context, full: bytes, stream: Stream, *, keeps_settings
     drop_age_timer(context, stream)
     prefix = records_prefix(stream.stream_id)
     context.garbage.add(txn, Table.STREAM_RECORDS, prefix)
+    if stream.deleted:
+        context.garbage.add(txn, Table.STREAM_PARTS, gaps_prefix(stream.stream_id))
     if stream.groups:
         groups = object_key(GROUP_KIND, prefix, b"")
         if keeps_settings:

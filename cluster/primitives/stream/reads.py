@@ -20,6 +20,7 @@ from cluster.primitives.stream.rows import (
     Stream,
     decode_headers,
     decode_stream,
+    newest_id,
     scan_partition,
     scan_records,
 )
@@ -100,7 +101,7 @@ def stream_info(txn: ReadTransaction, namespace: bytes, name: bytes, stamp_ms: i
         return 0, *FIRST_ID, *FIRST_ID, 0, 0, 1
     first = last = FIRST_ID
     if stream.count:
-        first, last = next(scan_records(txn, stream, stream.first)).id, stream.last
+        first, last = next(scan_records(txn, stream, stream.first)).id, newest_id(txn, stream)
     return 0, *first, *last, stream.count, stream.payload_bytes, stream.partition_count
 
 
@@ -122,7 +123,7 @@ def list_streams(
             continue
         if len(found) == limit:
             return found, True
-        last = stream.last if stream.count else FIRST_ID
+        last = newest_id(txn, stream)
         counts = (stream.count, stream.payload_bytes, stream.partition_count)
         found.append((full[len(head) :], *counts, *last))
     return found, False

@@ -4,13 +4,14 @@
     STREAM_PARTS     stream id, partition, id -> nothing, for streams with several partitions
 
 The *ordinal* of a record is the number of records ever appended before it, and *bytes before* the
-size of their payloads. Records are only removed at the front. So the number and size of the records
-between any two follow from these two alone, and a retention bound is found by binary search.
+size of their payloads. So the number and size of the records between any two follow from these two,
+and a retention bound is found by binary search. Only XDEL removes records elsewhere than at the
+front: `gaps.py` counts those. The record with the last id may be among them.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from struct import Struct
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -34,6 +35,7 @@ FIRST_ID: Final[Id] = (0, 0)
 LAST_ID: Final[Id] = (2**64 - 1, 2**64 - 1)
 
 _STREAM: Final = Struct("<QQQQQQQQQQIIQQQQ")
+_DELETED: Final = Struct("<QQQQ")
 # ordinal, bytes_before, partition, key_hash, bytes of the headers
 _RECORD: Final = Struct("<QQHII")
 _KEY: Final = Struct(">QQQ")
@@ -60,6 +62,7 @@ class Stream:
     Stream records before `first` are removed, even if their rows still exist. `partitions` is 0
     until a create or append sets it, which counts as 1. A retention setting of 0 means no limit.
     `age_timer_ms` is when the timer for old records runs, 0 for none. For `has_key` see `keys.py`.
+    `removed` is the ordinal of the first record, and `deleted` counts those missing behind it.
     """
 
     stream_id: int
@@ -79,6 +82,12 @@ class Stream:
     max_bytes: int = 0
     age_timer_ms: int = 0
     has_key: bool = False
+    deleted: int = 0
+    deleted_bytes: int = 0
+    max_deleted_ms: int = 0
+    max_deleted_sequence: int = 0
+    deletions: int = field(default=0, compare=False)
+    """Grows with each gap, which outdates what was read ahead. It is not stored."""
 
     @property
     def last(self) -> Id:
@@ -91,14 +100,19 @@ class Stream:
         return self.first_ms, self.first_sequence
 
     @property
+    def max_deleted(self) -> Id:
+        """The highest id that XDEL has deleted, from level 19 on."""
+        return self.max_deleted_ms, self.max_deleted_sequence
+
+    @property
     def count(self) -> int:
         """Number of remaining records."""
-        return self.appended - self.removed
+        return self.appended - self.removed - self.deleted
 
     @property
     def payload_bytes(self) -> int:
         """Size of the remaining records' payloads."""
-        return self.appended_bytes - self.removed_bytes
+        return self.appended_bytes - self.removed_bytes - self.deleted_bytes
 
     @property
     def partition_count(self) -> int:
@@ -123,12 +137,20 @@ class Stream:
             self.max_bytes,
             self.age_timer_ms,
         )
+        if self.max_deleted_ms or self.max_deleted_sequence or self.deleted:
+            more = _DELETED.pack(self.deleted, self.deleted_bytes, *self.max_deleted)
+            return packed + (b"k" if self.has_key else b"-") + more
         return packed + b"k" if self.has_key else packed
 
 
 def decode_stream(body: bytes) -> Stream:
     stream = Stream(*_STREAM.unpack_from(body))
-    stream.has_key = len(body) > _STREAM.size
+    rest = body[_STREAM.size :]
+    stream.has_key = rest.startswith(b"k")
+    if len(rest) > 1:
+        fields: tuple[int, int, int, int] = _DELETED.unpack_from(rest, 1)
+        stream.deleted, stream.deleted_bytes = fields[0], fields[1]
+        stream.max_deleted_ms, stream.max_deleted_sequence = fields[2], fields[3]
     return stream
 
 
@@ -291,6 +313,13 @@ def find_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row | None:
     return None if row is None else _decode(key, row)
 
 
+def is_gone(txn: ReadTransaction, stream: Stream, of: Id) -> bool:
+    """Whether a record that the stream once had is trimmed or deleted."""
+    if is_before(of, stream.first):
+        return True
+    return stream.deleted > 0 and txn.get(_RECORDS, record_key(stream.stream_id, of)) is None
+
+
 def find_content(
     txn: ReadTransaction, stream_id: int, ms: int, sequence: int
 ) -> tuple[int, bytes, bytes] | None:
@@ -345,6 +374,18 @@ def scan_records_back(txn: ReadTransaction, stream: Stream, start: Id) -> Iterat
         yield _decode(key, row)
 
 
+def newest_id(txn: ReadTransaction, stream: Stream) -> Id:
+    """That of the last remaining record; 0-0 if there is none."""
+    if stream.count:
+        for key, _ in txn.scan_back(_RECORDS, record_key(stream.stream_id, stream.last)):
+            if key >= record_key(stream.stream_id, stream.first):
+                ids: tuple[int, int, int] = _unpack_key(key)
+                return ids[1], ids[2]
+            break
+        return stream.last  # Up to level 11, an import could count records that a trim had passed.
+    return FIRST_ID
+
+
 def scan_partition(
     txn: ReadTransaction, stream: Stream, partition: int, start: Id
 ) -> Iterator[Row]:
@@ -368,6 +409,13 @@ def delete_record(txn: WriteTransaction, key: bytes, row: bytes) -> None:
     """Deletes the row of a trimmed record."""
     txn.delete(Table.STREAM_RECORDS, key)
     drop_part(txn, key, row)
+
+
+def erase_record(txn: WriteTransaction, stream: Stream, of: Id, partition: int) -> None:
+    """Deletes the rows of a remaining record. The caller counts the gap."""
+    txn.delete(_RECORDS, record_key(stream.stream_id, of))
+    if stream.partitions > 1:
+        txn.delete(Table.STREAM_PARTS, _PART_KEY.pack(stream.stream_id, partition, of[0], of[1]))
 
 
 def drop_part(txn: WriteTransaction, key: bytes, row: bytes) -> None:

@@ -10,12 +10,14 @@ from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.primitives.objects import name_of_id
+from cluster.primitives.stream.gaps import deleted_after, pass_gaps
 from cluster.primitives.stream.rows import (
     Id,
     Row,
     Stream,
     delete_record,
     get_record,
+    newest_id,
     next_id,
     previous_id,
     record_key,
@@ -41,23 +43,27 @@ _WORD = 64
 
 
 class Bounds(NamedTuple):
-    """Which records to keep: those after `after`, at or after `since_ms`, the newest `max_len`, and
-    the newest with `max_bytes` in total. None means no such bound."""
+    """Which records to keep: those after `after`, at or after `since_ms`, the newest `max_len`, the
+    newest with `max_bytes` in total, and those from `ordinal` on. None means no such bound."""
 
     after: Id | None = None
     since_ms: int | None = None
     max_len: int | None = None
     max_bytes: int | None = None
+    ordinal: int | None = None
 
-    def keep(self, stream: Stream, row: Row) -> bool:
+    def keep(self, txn: ReadTransaction, stream: Stream, row: Row) -> bool:
         """Whether to keep a record; if so, all later ones are kept too."""
+        count, nbytes = stream.appended - row.ordinal, stream.appended_bytes - row.bytes_before
+        if stream.deleted and (self.max_len is not None or self.max_bytes is not None):
+            missing = deleted_after(txn, stream, row.ordinal)
+            count, nbytes = count - missing[0], nbytes - missing[1]
         return (
             (self.after is None or row.id > self.after)
             and (self.since_ms is None or row.id[0] >= self.since_ms)
-            and (self.max_len is None or stream.appended - row.ordinal <= self.max_len)
-            and (
-                self.max_bytes is None or stream.appended_bytes - row.bytes_before <= self.max_bytes
-            )
+            and (self.max_len is None or count <= self.max_len)
+            and (self.max_bytes is None or nbytes <= self.max_bytes)
+            and (self.ordinal is None or row.ordinal >= self.ordinal)
         )
 
 
@@ -67,15 +73,15 @@ def find_first_kept(txn: ReadTransaction, stream: Stream, bounds: Bounds) -> Row
         return None
     start = stream.first
     for row in islice(scan_records(txn, stream, start), _WALKED):
-        if bounds.keep(stream, row):
+        if bounds.keep(txn, stream, row):
             return row
         start = next_id(row.id)
-    low, high = _number(start), _number(stream.last)
+    low, high = _number(start), _number(newest_id(txn, stream))
     found: Row | None = None
     while low <= high:
         middle = (low + high) // 2
         row = next(scan_records(txn, stream, _id(middle)))
-        if bounds.keep(stream, row):
+        if bounds.keep(txn, stream, row):
             found, high = row, middle - 1
         else:
             low = _number(row.id) + 1
@@ -91,7 +97,7 @@ def retain(context: Context, stream: Stream, *, appended: int) -> None:
         if kept is None:
             # The newest record stays even if it exceeds the size limit: its append was
             # acknowledged.
-            kept = get_record(context.txn, stream.stream_id, stream.last)
+            kept = get_record(context.txn, stream.stream_id, newest_id(context.txn, stream))
         # Two rows for each new record also reduce a backlog.
         remove_before(context, stream, kept, rows=2 * appended + SWEPT_MIN)
 
@@ -102,11 +108,17 @@ def remove_before(context: Context, stream: Stream, kept: Row | None, *, rows: i
     The caller marks the stream as changed, and wakes its groups.
     """
     if kept is None:
-        stream.first_ms, stream.first_sequence = next_id(stream.last)
+        # An import sets the last id before the records come, and the others may still follow.
+        last = (
+            newest_id(context.txn, stream) if stream.count and not stream.deleted else stream.last
+        )
+        stream.first_ms, stream.first_sequence = next_id(last)
         stream.removed, stream.removed_bytes = stream.appended, stream.appended_bytes
     else:
         stream.first_ms, stream.first_sequence = kept.id
         stream.removed, stream.removed_bytes = kept.ordinal, kept.bytes_before
+    if stream.deleted:
+        pass_gaps(context, stream)
     _sweep(context, stream, rows)
 
 

@@ -19,6 +19,7 @@ from cluster.primitives.stream.rows import (
     Id,
     Stream,
     decode_headers,
+    is_gone,
     next_id,
     records_prefix,
     scan_records,
@@ -128,6 +129,9 @@ def _scan_group(
     start = next_id(cast("Id", after[4])) if begun == Kind.PENDING else FIRST_ID
     for of, entry in _scan_pending(txn, group, prefix, max(start, stream.first)):
         place = (Kind.PENDING, *names, of)
+        if is_gone(txn, stream, of):
+            yield place, None
+            continue
         if entry is None:
             yield place, (*place, ENTRY_PARKED, None, 0, 0, b"")
             continue

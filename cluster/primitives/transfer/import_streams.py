@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from cluster.levels import SCRIPTS
+from cluster.levels import LARGE_REDIS, SCRIPTS
 from cluster.primitives.group import letters
 from cluster.primitives.group.kept import take_kept
 from cluster.primitives.group.lease import restore_lease
@@ -24,6 +24,7 @@ from cluster.primitives.stream.rows import (
     Stream,
     encode_headers,
     find_record,
+    newest_id,
     next_id,
     put_record,
     scan_records,
@@ -124,6 +125,9 @@ class _StreamImport:
         self._stream = stream
         self._mark = mark
         self._group: GroupWork | None = None
+        self._keeps_last = context.level >= LARGE_REDIS
+        """The record with the exported last id may be deleted, and no id is used twice."""
+        self._newest = newest_id(context.txn, stream) if self._keeps_last else FIRST_ID
 
     def add(self, number: int, row: Row) -> int:
         """Imports the next row; returns its outcome."""
@@ -165,7 +169,8 @@ class _StreamImport:
         stream = self._stream
         of = cast("Id", row[3])
         partition, key_hash = cast("tuple[int, int]", row[4:6])
-        if (stream.count and of <= stream.last) or partition >= stream.partition_count:
+        newest = self._newest if self._keeps_last else stream.last
+        if (stream.count and of <= newest) or partition >= stream.partition_count:
             return REFUSED
         if of < stream.first and self._context.level >= SCRIPTS:
             return REFUSED  # A client has appended and trimmed meanwhile.
@@ -174,7 +179,8 @@ class _StreamImport:
         record = Record(of, *place, partition, key_hash, headers=headers, payload=payload)
         put_record(self._context.txn, stream, record)
         stream.partitions = stream.partition_count
-        stream.last_ms, stream.last_sequence = of
+        stream.last_ms, stream.last_sequence = max(of, stream.last) if self._keeps_last else of
+        self._newest = of
         stream.appended += 1
         stream.appended_bytes += len(payload)
         self._context.touch(topic_of(self._full), 1)

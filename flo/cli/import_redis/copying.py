@@ -9,7 +9,7 @@ from flo.cli.import_redis.key_types import STREAM, STRING
 from flo.cli.import_redis.ledger import DIFFERENT, EXISTING, EXPIRED, REFUSED, THERE, WRITTEN, Entry
 from flo.cli.import_redis.reading import KEY_BYTES_MAX, LASTING, MISSING, Key, Reader, Span, now_ms
 from flo.cli.import_redis.servers import Command, Reply, Server
-from flo.cli.import_redis.stream_groups import group_writes, same_groups
+from flo.cli.import_redis.stream_groups import deleted_last_id, group_writes, same_groups
 from flo.wire.routing import routing_part
 
 STAGING_PREFIX = b"flo:import:"
@@ -98,7 +98,18 @@ class Copier:
         for piece in self._reader.pieces(key):
             yield key.type.write(name, piece)
         if key.type is STREAM and not key.problem:
+            last = deleted_last_id(self._reader.source, key)
+            if last is not None and self._deletes_any_entry():
+                yield [("XADD", name, last, "x", "x"), ("XDEL", name, last)]
             yield from group_writes(self._reader.source, key, name)
+
+    def _deletes_any_entry(self) -> bool:
+        """A cluster before 0.17.0 deletes only the oldest entries of a stream."""
+        name = STAGING_PREFIX + b"xdel"
+        adds = [("XADD", name, of, "x", "x") for of in ("1-0", "2-0")]
+        return not _refusal(
+            self._target.send(_transaction(*adds, ("XDEL", name, 2), ("DEL", name)))
+        )
 
     def _staging_name(self, name: bytes) -> bytes:
         """A name in the key's partition, the same in each attempt."""

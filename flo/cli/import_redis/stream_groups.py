@@ -35,6 +35,13 @@ def group_writes(source: Server, key: Key, name: bytes) -> Iterator[list[Command
         ]
 
 
+def deleted_last_id(source: Server, key: Key) -> bytes | None:
+    """The last id of a stream with entries, if its own entry is deleted."""
+    info = _by_name(_ask(source, key, "XINFO", "STREAM", key.name))
+    newest, last = info.get(b"last-entry"), info.get(b"last-generated-id")
+    return last if newest and newest[0] != last else None
+
+
 def same_groups(source: Server, target: Server, key: Key) -> bool:
     """Idle times are not compared."""
     sides = (chain.from_iterable(_facts(server, key)) for server in (source, target))

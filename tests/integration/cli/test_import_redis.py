@@ -137,7 +137,7 @@ def test_streams_keep_last_ids_idle_consumers_and_ages(move):
     source.xdel("cut", "2-0")
     assert move() == {"written": 7}
     source.xack("stream", "workers", "0-3")  # Its entry is gone.
-    source.execute_command("XSETID", "cut", "1-0", "MAXDELETEDID", "0-1")
+    assert target.xinfo_stream("cut")["last-generated-id"] == b"2-0"
     assert content(target) == content(source)
     (claimed,) = target.xpending_range("stream", "workers", "-", "+", 9, "alan")
     assert 600_000 <= claimed["time_since_delivered"] < 900_000

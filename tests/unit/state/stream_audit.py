@@ -1,16 +1,19 @@
 """How the rows of streams, their keys and their groups must agree, once no garbage is left."""
 
 from collections import Counter
+from itertools import takewhile
 
 from cluster.primitives.group import letters, rows
 from cluster.primitives.group.members import scan_members
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.kept import STREAM
 from cluster.primitives.objects import name_of_id, object_key, scan_objects
+from cluster.primitives.stream.gaps import count_from, gaps_prefix, ordinal_at
 from cluster.primitives.stream.rows import (
     FIRST_ID,
     decode_stream,
     find_record,
+    is_gone,
     records_prefix,
     scan_records,
 )
@@ -42,12 +45,17 @@ _TABLES = (
 
 def _audit_stream(txn, stream, expected):
     records = list(scan_records(txn, stream, FIRST_ID))
-    assert [each.ordinal for each in records] == list(range(stream.removed, stream.appended))
+    assert len(records) == stream.count
+    assert not records or records[0].ordinal == stream.removed
+    for index, each in enumerate(records):
+        assert ordinal_at(txn, stream, index) == each.ordinal
+        assert count_from(txn, stream, each) == len(records) - index
     assert sum(len(each.payload) for each in records) == stream.payload_bytes
-    assert not records or records[-1].id == stream.last
+    assert not records or records[-1].id <= stream.last
     expected.update(dict.fromkeys(_TABLES, 0))
     expected[Table.STREAM_RECORDS] += len(records)
     expected[Table.STREAM_PARTS] += len(records) * (stream.partitions > 1)
+    expected[Table.STREAM_PARTS] += _count_nodes(txn, stream, records)
     expected[Table.TIMERS] += stream.age_timer_ms > 0
     head = object_key(b"g", records_prefix(stream.stream_id), b"")
     groups = dict(scan_objects(txn, head, b"", rows.decode_group))
@@ -59,17 +67,33 @@ def _audit_stream(txn, stream, expected):
         _audit_group(txn, stream, group, prefix, expected)
 
 
+def _count_nodes(txn, stream, records):
+    """A node of the tree of gaps needs a remaining record below it, or room for the next ones."""
+    prefix, count = gaps_prefix(stream.stream_id), 0
+    ordinals = [*(each.ordinal for each in records), stream.appended]
+    for key, _ in txn.scan(Table.STREAM_PARTS, prefix):
+        if not key.startswith(prefix):
+            break
+        end, span = int.from_bytes(key[-9:-1], "big"), 32 ** (key[-1] + 1)
+        assert stream.deleted
+        assert any(end - span <= each < end for each in ordinals)
+        count += 1
+    return count
+
+
 def _audit_group(txn, stream, group, prefix, expected):
-    """For groups without slots."""
     entries = {rows.id_of_key(key): each for key, each in rows.scan_entries(txn, prefix, FIRST_ID)}
     assert len(entries) == group.pending
     for of, entry in entries.items():
         assert of >= group.swept
-        assert of < stream.first or find_record(txn, stream.stream_id, of) is not None
+        assert is_gone(txn, stream, of) or find_record(txn, stream.stream_id, of) is not None
         assert 0 <= entry.counted <= entry.deliveries
     due = [rows.id_of_key(key) for key, _ in rows.scan_due(txn, prefix, FIRST_ID)]
-    assert due == [of for of, each in entries.items() if each.state == rows.DUE]
-    assert len(due) == group.due == group.free
+    assert [of for of in due if of in entries] == [
+        of for of, each in entries.items() if each.state == rows.DUE
+    ]
+    assert (len(due), len(set(due) - set(entries))) == (group.due, group.parked)
+    assert group.free == group.due or group.mode == rows.KEY_SHARED
     members = dict(scan_members(txn, prefix))
     assert sum(each.joined for each in members.values()) == group.members
     assert {name: each.entries for name, each in members.items() if each.entries} == Counter(
@@ -81,5 +105,10 @@ def _audit_group(txn, stream, group, prefix, expected):
     expected[Table.GROUP_PENDING] += len(entries) + len(dead)
     expected[Table.GROUP_DUE] += len(due)
     expected[Table.GROUP_MEMBERS] += 1 + len(members)
+    slots = takewhile(
+        lambda row: row[0].startswith(prefix + b"\x00"),
+        txn.scan(Table.GROUP_MEMBERS, prefix + b"\x00"),
+    )
+    expected[Table.GROUP_MEMBERS] += len(list(slots))
     expected[Table.TIMERS] += sum(map(rows.has_timer, entries.values()))
     expected[Table.TIMERS] += group.lease_timer_ms > 0

@@ -80,9 +80,10 @@ def _redis_command(rng, key, some_id):
         f"XAUTOCLAIM {key} {group} {consumer} 0 0 COUNT 2",
         f"XINFO STREAM {key} FULL",
         f"XPENDING {key} {group}",
+        f"XDEL {key} {some_id}",
     ]
     rarely = [
-        *(f"XTRIM {key} MINID {some_id}", f"XTRIM {key} MAXLEN ~ 0", f"XDEL {key} {some_id}"),
+        *(f"XTRIM {key} MINID {some_id}", f"XTRIM {key} MAXLEN ~ 0"),
         *(f"XGROUP DELCONSUMER {key} {group} {consumer}", f"XGROUP DESTROY {key} {group}"),
         *(f"RENAME {key} {other}", f"COPY {key} {other} REPLACE", f"PEXPIRE {key} 30"),
         rng.choice((f"DEL {key}", f"SET {key} v PX 20", "FLUSHDB")),

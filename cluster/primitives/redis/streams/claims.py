@@ -12,7 +12,7 @@ from cluster.primitives.redis.streams.ids import check_stored, find_id, id_reply
 from cluster.primitives.redis.streams.named import quoted
 from cluster.primitives.redis.streams.reads import PAGE_BYTES, PAGE_RECORDS
 from cluster.primitives.redis.streams.records import record_reply
-from cluster.primitives.stream.rows import FIRST_ID, Id, find_record
+from cluster.primitives.stream.rows import FIRST_ID, Id, find_record, is_gone
 
 if TYPE_CHECKING:
     from cluster.primitives.group.rows import Entry, Group
@@ -39,7 +39,7 @@ class _Claim:
         self.replies: list[bytes] = []
         self.nbytes = 0
         self.gone: dict[Id, Entry] = {}
-        """Entries of trimmed records."""
+        """Entries of trimmed or deleted records."""
         self._named = named
         self._group = group
         self._name = words[2]
@@ -50,7 +50,7 @@ class _Claim:
     def offer(self, of: Id, entry: Entry | None) -> None:
         """Claims a record if it was idle for long enough; without an `entry`, by force."""
         db, stream = self._named.db, self._named.stream
-        if of < stream.first:
+        if is_gone(db.txn, stream, of):
             if entry is not None:
                 self.gone[of] = entry
             return

@@ -1,7 +1,7 @@
 """Pending entries of groups, as Redis has them.
 
 They are those of Flo's groups. Unlike Flo's own reads, these commands leave the entries of trimmed
-records alone until they are acknowledged or claimed.
+or deleted records alone until they are acknowledged or claimed.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from cluster.primitives.group.members import Member, find_member, scan_members
 from cluster.primitives.group.rows import LEASED, NO_SLOT, Entry
 from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.redis.streams.named import find_stream, quoted
-from cluster.primitives.stream.rows import Id, get_record, is_before, next_id
+from cluster.primitives.stream.rows import Id, get_record, is_before, is_gone, next_id
 from cluster.state.timers import NEVER_MS
 from flo.wire.limits import GROUP_NAME_BYTES_MAX
 from flo.wire.messages.export import IMPORT_DELIVERIES_MAX
@@ -100,9 +100,9 @@ def scan_pending(
 
 
 def record_of(named: Named, of: Id) -> Row | None:
-    """That of an entry; None if it was trimmed."""
-    stream = named.stream
-    return None if of < stream.first else get_record(named.db.txn, stream.stream_id, of)
+    """That of an entry; None if it was trimmed or deleted."""
+    txn, stream = named.db.txn, named.stream
+    return None if is_gone(txn, stream, of) else get_record(txn, stream.stream_id, of)
 
 
 def greet(work: GroupWork, consumer: bytes) -> None:

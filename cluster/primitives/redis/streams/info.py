@@ -12,6 +12,7 @@ from cluster.primitives.redis.streams.groups import wrong_words
 from cluster.primitives.redis.streams.ids import id_reply
 from cluster.primitives.redis.streams.named import find_stream
 from cluster.primitives.redis.streams.records import in_range
+from cluster.primitives.stream.gaps import count_from
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, next_id
 
 if TYPE_CHECKING:
@@ -57,7 +58,7 @@ def stream_info(db: Database, words: Words) -> bytes:
         b"radix-tree-keys": integer(0),
         b"radix-tree-nodes": integer(0),
         b"last-generated-id": id_reply(stream.last),
-        b"max-deleted-entry-id": id_reply(FIRST_ID),
+        b"max-deleted-entry-id": id_reply(stream.max_deleted),
         b"entries-added": integer(stream.appended),
         b"recorded-first-entry-id": id_reply(FIRST_ID if first is None else first.id),
     }
@@ -78,11 +79,11 @@ def stream_info(db: Database, words: Words) -> bytes:
 
 def _progress(named: Named, group: Group) -> dict[bytes, bytes]:
     """Not from `cursor_ordinal`, which falls behind if the cursor was set beyond the last id."""
-    read = named.ordinal_from(next_id(group.cursor))
+    lag = count_from(named.db.txn, named.stream, named.first_from(next_id(group.cursor)))
     return {
         b"last-delivered-id": id_reply(group.cursor),
-        b"entries-read": integer(read),
-        b"lag": integer(named.stream.appended - read),
+        b"entries-read": integer(named.stream.appended - lag),
+        b"lag": integer(lag),
     }
 
 

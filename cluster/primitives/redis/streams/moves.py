@@ -12,6 +12,7 @@ from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.streams import entries
 from cluster.primitives.redis.streams.named import find_stream, make_room
 from cluster.primitives.stream.commands import open_stream
+from cluster.primitives.stream.gaps import copy_gaps
 from cluster.primitives.stream.keys import put_key
 from cluster.primitives.stream.rows import (
     FIRST_ID,
@@ -65,6 +66,8 @@ def copy_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) 
     put_key(context, full, stream, expires_at_ms)
     for row in records:
         put_record(context.txn, stream, row)
+    if stream.deleted:
+        copy_gaps(context.txn, named.stream, stream)
     set_age_timer(context, stream)
     for at, (name, group) in enumerate(groups):
         work = open_group(context, db.namespace, stream_name(full), name)

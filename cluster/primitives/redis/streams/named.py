@@ -130,9 +130,13 @@ def make_room(db: Database, key: bytes) -> bytes:
     return full
 
 
+def is_engine(db: Database, key: bytes) -> bool:
+    return not db.is_tagged and key in (EVENTS, TOPICS)
+
+
 def check_not_engine(db: Database, key: bytes) -> None:
     """The engine takes the ids in its streams for times, and they must not go with a key."""
-    if not db.is_tagged and key in (EVENTS, TOPICS):
+    if is_engine(db, key):
         raise CommandError(
             f"ERR only Flo creates and appends to {key.decode()}: use its client, or another name"
         )

@@ -20,7 +20,7 @@ from cluster.primitives.redis.streams import entries
 from cluster.primitives.redis.streams.ids import id_reply, to_id
 from cluster.primitives.redis.streams.named import find_stream
 from cluster.primitives.redis.streams.records import record_reply
-from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, Id, next_id, scan_records
+from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, Id, newest_id, next_id, scan_records
 
 if TYPE_CHECKING:
     from cluster.primitives.group.rows import Group
@@ -196,7 +196,7 @@ def xread(db: Database, words: Words) -> bytes:
 
 
 def _has_more(named: Named, after: Id) -> bool:
-    return named.stream.count > 0 and after < named.stream.last
+    return after < named.stream.last and after < newest_id(named.db.txn, named.stream)
 
 
 def xreadgroup(db: Database, words: Words) -> bytes:
@@ -228,7 +228,7 @@ def xreadgroup(db: Database, words: Words) -> bytes:
         named, group = entries.need_group(db, key, name)
         if after != LAST_ID:
             _read_history(named, group, read, after, page)
-        elif _has_more(named, group.cursor):
+        elif named.stream.count and group.cursor < named.stream.last:
             _read_new(named, group, read, page)
     return page.reply()
 
@@ -240,7 +240,7 @@ def _read_new(named: Named, group: Group, read: _Read, page: _Page) -> None:
         taken.append(row)
         if not page.add(row.id, row):
             break
-    if not taken:  # Up to level 11, an import could count records that a trim had passed.
+    if not taken:
         return
     page.end_stream(named.key)
     work = named.work(read.group or b"", group)

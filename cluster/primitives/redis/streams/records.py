@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
@@ -20,8 +21,14 @@ from cluster.primitives.redis.replies import (
     wrong_arity,
 )
 from cluster.primitives.redis.streams.ids import check_stored, id_reply, to_end, to_id, to_start
-from cluster.primitives.redis.streams.named import check_not_engine, find_stream, make_stream
+from cluster.primitives.redis.streams.named import (
+    check_not_engine,
+    find_stream,
+    is_engine,
+    make_stream,
+)
 from cluster.primitives.stream.commands import add_records
+from cluster.primitives.stream.gaps import add_gap, ordinal_at
 from cluster.primitives.stream.keys import renew_key
 from cluster.primitives.stream.rows import (
     FIRST_ID,
@@ -29,6 +36,8 @@ from cluster.primitives.stream.rows import (
     Id,
     decode_headers,
     encode_headers,
+    erase_record,
+    find_record,
     scan_records,
     scan_records_back,
 )
@@ -191,25 +200,60 @@ def xtrim(db: Database, words: Words) -> bytes:
 
 
 def xdel(db: Database, words: Words) -> bytes:
-    """Only as a trim, which is how BullMQ's relay empties an inbox."""
     named = find_stream(db, words[1])
     if named is None:
         return ZERO
-    stream = named.stream
     db.spend(len(words) - 2, 0)
+    ids = [to_id(text) for text in words[2:]]
+    if db.level >= LARGE_REDIS and not is_engine(db, words[1]):
+        count = _delete(named, ids)
+    else:
+        count = _delete_oldest(named, ids)
+    if count:
+        renew_key(db.writing(), named.full, named.stream)
+    return integer(count)
+
+
+def _delete(named: Named, ids: list[Id]) -> int:
+    """Those at the front go as in a trim, and the others leave gaps."""
+    db, stream = named.db, named.stream
+    end, highest = stream.removed, FIRST_ID
+    later: list[tuple[Id, int, int, int]] = []
+    for of in sorted(set(ids)):
+        db.step()
+        row = None if of < stream.first else find_record(db.txn, stream.stream_id, of)
+        if row is None:
+            continue
+        db.spend(0, len(row.headers) + len(row.payload))
+        highest = of
+        if row.ordinal == end:
+            end += 1
+        else:
+            later.append((of, row.partition, row.ordinal, len(row.payload)))
+    if later:
+        named.change()
+    for of, partition, ordinal, nbytes in later:
+        db.step(4)
+        txn = db.writing().txn
+        erase_record(txn, stream, of, partition)
+        add_gap(txn, stream, ordinal, nbytes)
+    count = len(later) + _cut(named, end)
+    if count:
+        stream.max_deleted_ms, stream.max_deleted_sequence = max(highest, stream.max_deleted)
+    return count
+
+
+def _delete_oldest(named: Named, ids: list[Id]) -> int:
+    """Below level 19, and in the engine's streams, XDEL works only as a trim."""
     ordinals: set[int] = set()
-    for of in [to_id(text) for text in words[2:]]:
+    for of in ids:
         row = named.first_from(of)
         if row is not None and row.id == of:
             ordinals.add(row.ordinal)
-    if not ordinals:
-        return ZERO
-    end = stream.removed + len(ordinals)
-    if max(ordinals) >= end:
+    end = named.stream.removed + len(ordinals)
+    if ordinals and max(ordinals) >= end:
         raise CommandError(_NOT_OLDEST)
-    _cut(named, end)
-    renew_key(db.writing(), named.full, stream)
-    return integer(len(ordinals))
+    return _cut(named, end)
 
 
 def _trim(named: Named, options: _Options) -> int:
@@ -219,33 +263,39 @@ def _trim(named: Named, options: _Options) -> int:
 def _cut(named: Named, end: int) -> int:
     """Removes the records before this ordinal."""
     db, stream = named.db, named.stream
-    removed = end - stream.removed
-    if removed <= 0:
+    before, span = stream.count, end - stream.removed
+    if span <= 0:
         return 0
-    swept = min(removed, _SWEPT_MAX)
+    swept = min(span, _SWEPT_MAX)
     db.spend(swept, 0)
     kept: Row | None = None
-    if removed == swept:  # Walking a block is cheaper than a search among all possible ids.
-        kept = next(islice(scan_records(db.txn, stream, FIRST_ID), removed, None), None)
+    if span == swept and stream.deleted:
+        kept = next(
+            (row for row in scan_records(db.txn, stream, FIRST_ID) if row.ordinal >= end), None
+        )
+    elif span == swept:  # Walking a block is cheaper than a search among all possible ids.
+        kept = next(islice(scan_records(db.txn, stream, FIRST_ID), span, None), None)
     elif end < stream.appended:
-        kept = find_first_kept(db.txn, stream, Bounds(max_len=stream.appended - end))
+        kept = find_first_kept(db.txn, stream, Bounds(ordinal=end))
+    has_gaps = stream.deleted > 0
     named.change()
     remove_before(db.writing(), stream, kept, rows=swept)
     wake_groups(db.writing(), named.full, stream)
-    return removed
+    return before - stream.count if has_gaps else span
 
 
 def _first_kept(named: Named, options: _Options) -> int:
     """Its ordinal."""
-    stream = named.stream
-    end = stream.appended - options.max_len
-    if options.min_id is not None:
+    txn, stream = named.db.txn, named.stream
+    if options.min_id is None:
+        end = ordinal_at(txn, stream, stream.count - options.max_len)
+    else:
         end = named.ordinal_from(options.min_id)
     if not options.is_rough:
         return end
     limit = _LIMIT_DEFAULT if options.limit < 0 else options.limit
-    if limit:
-        end = min(end, stream.removed + limit)
+    if 0 < limit < end - stream.removed:
+        end = min(end, ordinal_at(txn, stream, limit))
     return end if end == stream.appended else end - end % _BLOCK
 
 

@@ -52,7 +52,7 @@ _INFO: Final = "XINFO|STREAM key [FULL [COUNT count]]"
 STREAM_COMMANDS: Final = [
     _row(_XADD, -5, "write", records.xadd, "Appends an entry."),
     _row(f"XTRIM key {_TRIM}", -4, "write", records.xtrim, "Removes the oldest entries."),
-    _row("XDEL key id [id ...]", -3, "write", records.xdel, "Removes the oldest entries by id."),
+    _row("XDEL key id [id ...]", -3, "write", records.xdel, "Removes entries by id."),
     _row("XLEN key", 2, "readonly", records.xlen, "Counts the entries."),
     _row("XRANGE key start end [COUNT count]", -4, "readonly", records.xrange, "Lists entries."),
     _row(_XREVRANGE, -4, "readonly", records.xrange, "Lists entries, the newest first."),
