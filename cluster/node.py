@@ -299,6 +299,9 @@ class NodeCore:
         server = Server(config, self._clock, SystemRandom(), self._parts.broadcast)
         server.voter_count = lambda: min([len(each) for each in topology.replicas])
         server.cursors = self._parts.cursors
+        registry = self._parts.members.registry
+        if registry is not None:
+            server.level = lambda: registry.level
         server.masters.view_of = partial(view_of, topology, handler, self._parts)
         resp = partial(RespDoor, server, pool)
         return Gateway(

@@ -286,6 +286,10 @@ class Partition:
         return more or self._needs_entry()
 
     @property
+    def level(self) -> int:
+        return self.replica.level
+
+    @property
     def serves(self) -> bool:
         """Whether its state may be read, and it learns who leads: a new copy has to catch up."""
         return self.takes_part and not self.broken and self.group.is_named

@@ -54,6 +54,10 @@ class Patient(Protocol):
         """Tries again some time after a refusal."""
         ...
 
+    def stays(self) -> None:
+        """Notes that it still waits at the next tick, which most calls of a busy queue do not."""
+        ...
+
     def wait_over(self) -> None:
         """Ends the call: nothing came before the deadline."""
         ...
@@ -238,7 +242,10 @@ class Waiting:
         for place in self._recent:
             self._pushes += 1
             heappush(self._ends, (place.call.wait_until, self._pushes, place))
+        recent = list(self._recent)
         self._recent.clear()
+        for place in recent:
+            place.call.stays()
         while self._ends and self._ends[0][0] <= now:
             place = heappop(self._ends)[2]
             if not place.is_left:

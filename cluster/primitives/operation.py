@@ -96,6 +96,10 @@ class Operation(NamedTuple):
     finds: Callable[[Sequence[object], ReadTransaction], bool] | None = None
     """Whether a command with these arguments would find something. If not, a blocking call is
     parked without a log entry."""
+    fails: Callable[[Sequence[object], ReadTransaction], bool] | None = None
+    """Whether it may fail at once. Then a blocking call is tried even if others came first."""
+    after_waiting: Callable[[tuple[object, ...], int], tuple[object, ...]] | None = None
+    """The arguments of a call once it has been parked, at this level of the partition."""
     consumes: Callable[[Sequence[object], ReadTransaction], bool] | None = None
     """Whether what a command with these arguments takes is gone for good, and not leased."""
     announces: Callable[..., Topics] | None = None

@@ -82,6 +82,12 @@ SINCE: Final = {
 """The level that a partition needs before a command may be written to its log."""
 FINDS: Final = {code: each.finds for code, each in COMMANDS.items() if each.finds}
 """See `Operation.finds`."""
+FAILS: Final = {code: each.fails for code, each in COMMANDS.items() if each.fails}
+"""See `Operation.fails`."""
+AFTER_WAITING: Final = {
+    code: each.after_waiting for code, each in (COMMANDS | READS).items() if each.after_waiting
+}
+"""See `Operation.after_waiting`."""
 CONSUMES: Final = {code: each.consumes for code, each in COMMANDS.items() if each.consumes}
 """See `Operation.consumes`."""
 

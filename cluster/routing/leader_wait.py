@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from cluster.partition.reads import Waiter
 from cluster.primitives.sizes import bytes_of
-from cluster.primitives.table import FINDS, takes_turns, topics_of
+from cluster.primitives.table import AFTER_WAITING, FAILS, FINDS, takes_turns, topics_of
 from cluster.state.commands import EMPTY
 from flo.wire.status import Reason
 
@@ -74,6 +74,7 @@ class LeaderWait(Waiter):
         "_is_held",
         "_is_over",
         "_is_parked",
+        "_is_untold",
         "_partition",
         "_request_turn",
         "_size",
@@ -106,6 +107,8 @@ class LeaderWait(Waiter):
         self._is_parked = False
         self._is_held = False
         """It is parked because of a temporary refusal, so it has not seen the current data."""
+        self._is_untold = False
+        """The sender does not know yet what waiting has made of the arguments."""
         self.is_write = asked.is_write
         self.ticket = 0
         self.topics: Topics = topics_of(asked.code, asked.args) or ()
@@ -117,7 +120,10 @@ class LeaderWait(Waiter):
         asked, waiting = self._asked, self._partition.waiting
         if asked.is_new and takes_turns(asked.code) and waiting.has_any(self.topics[0]):
             # Existing data belongs to the calls that came first.
-            self._park()
+            if self._may_fail():
+                self._try()
+            else:
+                self._park()
         elif asked.is_new and self._is_in_vain():
             self._park()
         else:
@@ -157,6 +163,11 @@ class LeaderWait(Waiter):
         self._is_parked = False
         self._try()
 
+    def stays(self) -> None:
+        if self._is_untold and not self._is_over:
+            self._is_untold = False
+            self._waiter.on_arguments(self._args)
+
     def wait_over(self) -> None:
         self._is_parked = False
         if self._is_held:
@@ -188,11 +199,13 @@ class LeaderWait(Waiter):
             return  # A leadership transfer is in progress, and may fail.
         self._is_parked = False
         self._pass_on()
+        self.stays()
         if not self._is_over:
             self._is_over = True
             self._waiter.on_not_leader(leader)
 
     def on_unknown(self) -> None:
+        self.stays()
         if not self._is_over:
             self._is_over = True
             self._waiter.on_unknown()
@@ -209,6 +222,10 @@ class LeaderWait(Waiter):
         if not (group.is_ready and group.accepts_proposals):
             return False
         return partition.look(partial(finds, self._args)) is False
+
+    def _may_fail(self) -> bool:
+        fails = FAILS.get(self._asked.code)
+        return fails is not None and self._partition.look(partial(fails, self._args)) is True
 
     def _try(self) -> None:
         partition, asked = self._partition, self._asked
@@ -229,6 +246,10 @@ class LeaderWait(Waiter):
 
     def _park(self) -> None:
         self._is_held = False
+        after_waiting = AFTER_WAITING.get(self._asked.code)
+        if after_waiting is not None:
+            before, self._args = self._args, after_waiting(self._args, self._partition.level)
+            self._is_untold = self._is_untold or self._args != before
         self._is_parked = self._partition.waiting.park(self)
         if not self._is_parked:
             self._end((Reason.TOO_MANY_WAITERS,))

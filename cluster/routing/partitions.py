@@ -73,6 +73,9 @@ class LocalPartition(Protocol):
     def broken(self) -> str | None: ...
 
     @property
+    def level(self) -> int: ...
+
+    @property
     def serves(self) -> bool: ...
 
     @property

@@ -13,10 +13,12 @@ import pytest
 from bench.harness.cluster_view import leader_of_database
 from bench.harness.local_cluster import LocalCluster
 from cluster import Limits, Node, NodeConfig
+from cluster.doors.resp import blocking
 from flo.wire.resp import decode_reply
 from tests.access.wires import resp
 from tests.integration.kit import eventually
 from tests.resp.connection import TIMEOUT_S, Connection, words
+from tests.support.builds import interpreted_only
 from tests.support.waiting import until_sync
 
 
@@ -154,6 +156,36 @@ def test_whatever_fills_the_key_wakes(nodes, pop, commands):
     assert waiter.reply()[:2] == [b"k", b"x"]
 
 
+@pytest.mark.parametrize(
+    ("command", "fill"),
+    [
+        ("BRPOP a b 0", "RPUSH b x"),
+        ("BLMPOP 0 2 a b LEFT COUNT 2", "RPUSH b x"),
+        ("BZPOPMIN a b 0", "ZADD b 1 x"),
+        ("BZMPOP 0 2 a b MAX", "ZADD b 1 x"),
+        ("XREAD COUNT 1 BLOCK 0 STREAMS a b 7 $", "XADD b 1 f x"),
+    ],
+)
+def test_only_the_first_attempt_fails_at_a_key_of_another_type(nodes, command, fill):
+    waiter = nodes.block(command)
+    nodes.call("MULTI", fill.replace(" b ", " a "), "SET a text", "EXEC")
+    assert nodes.at[nodes.followers[1]](command).message.startswith("WRONGTYPE")
+    nodes.call(fill)
+    reply = waiter.reply()
+    assert b"b" in (reply[0], reply[0][0])
+    assert "b'x'" in str(reply)
+
+
+def test_a_move_waits_while_its_source_has_another_type_but_a_group_read_does_not(nodes):
+    nodes.call("XGROUP CREATE s g $ MKSTREAM")
+    mover = nodes.block("BLMOVE a b LEFT LEFT 0")
+    reader = nodes.block("XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
+    nodes.call("MULTI", "RPUSH a gone", "MSET a text s text", "EXEC")
+    assert reader.reply().message.startswith("WRONGTYPE")
+    nodes.call("DEL a", "RPUSH a x")
+    assert mover.reply() == b"x"
+
+
 def test_an_element_passes_a_chain_of_moves(nodes):
     nodes.call("SET text 1")
     refused = nodes.block("BRPOPLPUSH a text 0")
@@ -211,6 +243,16 @@ def test_a_killed_leader_loses_and_doubles_nothing(own_nodes):
     assert pusher("EXISTS q") == 0
 
 
+def test_a_key_of_another_type_ends_no_wait_at_the_next_leader(own_nodes):
+    nodes = own_nodes
+    waiter, other = nodes.block("BLPOP a b 0"), nodes.at[nodes.followers[0]]
+    other("SET a text")
+    assert other("BLPOP c 0.01") is None  # A tick has ended it, and told of the waiting call.
+    nodes.cluster.kill(nodes.leader)
+    other("RPUSH b x")
+    assert waiter.reply() == [b"b", b"x"]
+
+
 def test_a_stopping_node_disconnects_only_its_own_blocked_clients(own_nodes):
     nodes = own_nodes
     own, other = nodes.block("BLPOP q 0", node=nodes.leader), nodes.block("BLPOP q 0")
@@ -235,3 +277,27 @@ async def test_a_stopping_node_does_not_wait_for_blocked_clients(tmp_path):
         await eventually("the client blocks", is_blocked)
         await asyncio.wait_for(node.stop(), TIMEOUT_S)
         assert await waiter.rest() == b""
+
+
+@interpreted_only("it replaces a function")
+async def test_a_key_of_another_type_ends_no_wait_that_is_renewed(tmp_path, monkeypatch):
+    calls = []
+    monkeypatch.setattr(blocking, "_next_wait_ms", lambda *args: calls.append(args) or 1)
+    node = Node(NodeConfig(tmp_path, listen="127.0.0.1:0", peer_listen="127.0.0.1:0"))
+    await node.start()
+    try:
+        await node.ready()
+        async with resp(node.endpoint) as waiter, resp(node.endpoint) as other:
+
+            async def is_renewed():
+                return len(calls) > 2
+
+            popping = asyncio.create_task(waiter("BLPOP a b 0"))
+            await eventually("the wait is renewed", is_renewed)
+            await other("SET a text")
+            calls.clear()
+            await eventually("the wait is renewed again", is_renewed)
+            await other("RPUSH b x")
+            assert await popping == [[b"b", b"x"]]
+    finally:
+        await node.stop()

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.steps import ASKER, RefusedError, request, values_of
 from cluster.gate.ask import Ask
+from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis.operations import NOTHING_CAME
 from cluster.primitives.redis.replies import null_array
-from cluster.primitives.redis.waits import blocking_of
+from cluster.primitives.redis.waits import WAITED, blocking_of
 from cluster.state.packing import pack
 from flo.wire.limits import WAIT_MS_MAX
 from flo.wire.messages.redis import RedisAwait, RedisReplies, RedisTake
@@ -63,6 +64,8 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
         waited_s = clock.monotonic() - began
         if outcome == NOTHING_CAME and (wait is None or 0 < wait.timeout_ms <= 1000 * waited_s):
             return null_array(client.resp3)
+        if outcome == NOTHING_CAME and client.server.level() >= LARGE_REDIS:
+            flags |= WAITED
     client.is_leaving = True
     return b""
 

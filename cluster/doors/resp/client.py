@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.doors.resp.burst import Burst
 from cluster.doors.resp.masters import Masters
 from cluster.doors.resp.subscriptions import Subscriptions
+from cluster.levels import FIRST
 from cluster.primitives.redis.replies import CommandError, shown
 from cluster.primitives.redis.running import homes
 from cluster.routing.broadcast import Broadcast
@@ -71,6 +72,8 @@ class Server:
         self.config = config
         self.voter_count: Callable[[], int] = lambda: config.replication
         """The fewest voters that a partition has now; a node sets it."""
+        self.level: Callable[[], int] = lambda: FIRST
+        """One that all nodes know; a node sets it."""
         self.masters = Masters(config)
         self.clock = clock
         self.rng = rng

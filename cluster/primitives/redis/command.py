@@ -37,10 +37,11 @@ class Wait:
     `timeout_ms` is 0 for no limit. Commands with different `line`s do not take each other's data,
     as readers of different groups. `resolve` is a read whose reply is the command to wait with, if
     this one refers to the present, as `$` does. `give_back` makes of the decoded reply commands
-    that return what was taken for a client that is gone.
+    that return what was taken for a client that is gone. `narrow` makes of the words the same
+    command for the keys with these indexes; without it, a key of another type ends the wait.
     """
 
-    __slots__ = ("give_back", "keys", "kind", "line", "resolve", "timeout_ms")
+    __slots__ = ("give_back", "keys", "kind", "line", "narrow", "resolve", "timeout_ms")
 
     def __init__(
         self,
@@ -51,6 +52,7 @@ class Wait:
         line: bytes = b"",
         resolve: Words = (),
         give_back: Callable[[object], list[Words]] | None = None,
+        narrow: Callable[[Words, list[int]], Words] | None = None,
     ) -> None:
         self.kind = kind
         self.keys = keys
@@ -58,6 +60,7 @@ class Wait:
         self.line = line
         self.resolve = resolve
         self.give_back = give_back
+        self.narrow = narrow
 
 
 def counted_keys(at: int, *, target: bool = False) -> Callable[[Words], Words]:

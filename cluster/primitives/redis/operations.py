@@ -146,15 +146,18 @@ def _replies(result: ReadResult) -> RedisReplies:
 
 NOTHING_CAME: Final = RedisReplies((b"",))
 _LAYOUT: Final = (NAME, Number(0, FLAGS_MAX), VALUE)
+_WAITING: Final = (_LAYOUT[0], Number(0, FLAGS_MAX | waits.WAITED), _LAYOUT[2])
 _READ: Final = Operation(
     REDIS_READ, "read", _LAYOUT, _read, slot=_slot, arguments=_arguments, answer=_replies
 )
 _AWAIT: Final = _READ._replace(
     code=REDIS_AWAIT,
+    layout=_WAITING,
     run=waits.await_data,
     empty=NOTHING_CAME,
     wait_ms=_wait_ms,
     waits_for=waits.topics_of,
+    after_waiting=waits.after_waiting,
 )
 REDIS_OPERATIONS: Final = (
     _READ,
@@ -177,12 +180,14 @@ REDIS_OPERATIONS: Final = (
     _AWAIT._replace(
         code=REDIS_TAKE,
         effect="write",
-        layout=(*_LAYOUT, U64),
+        layout=(*_WAITING, U64),
         run=waits.take,
         grows=True,
         level=SCRIPTS,
         takes_turns=True,
+        needs=waits.level_of_take,
         finds=waits.finds,
+        fails=waits.fails,
     ),
     Operation(
         EFFECTS,

@@ -115,7 +115,12 @@ def _move(db: Database, words: Words) -> bytes:
 
 def _move_waits(words: Words) -> Wait:
     """Nothing is given back: the element of a client that is gone is in the target."""
-    return Wait(LIST, words[1:2], _parse_move(words)[2])
+    return Wait(LIST, words[1:2], _parse_move(words)[2], narrow=_same_move)
+
+
+def _same_move(words: Words, _kept: list[int]) -> Words:
+    """Its source is a list or missing. A target of another type is an error, as in Redis."""
+    return words
 
 
 # --- the first of several keys ---
@@ -205,7 +210,16 @@ def _from_zset(db: Database, key: bytes, pop: _Pop) -> list[bytes]:
 
 def _pop_waits(words: Words) -> Wait:
     pop = _Pop(words)
-    return Wait(pop.kind, pop.keys, pop.timeout_ms, give_back=partial(_undoing, pop))
+    give_back = partial(_undoing, pop)
+    return Wait(pop.kind, pop.keys, pop.timeout_ms, give_back=give_back, narrow=_narrow_pop)
+
+
+def _narrow_pop(words: Words, kept: list[int]) -> Words:
+    pop = _Pop(words)
+    keys = [pop.keys[at] for at in kept]
+    if not pop.count:
+        return (words[0], *keys, words[-1])
+    return (*words[:2], b"%d" % len(keys), *keys, *words[3 + len(pop.keys) :])
 
 
 def _undoing(pop: _Pop, reply: object) -> list[Words]:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
-from cluster.levels import SCRIPTS
+from cluster.levels import LARGE_REDIS, SCRIPTS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.kept import LIST, STREAM
 from cluster.primitives.redis import running
 from cluster.primitives.redis.command import Wait
 from cluster.primitives.redis.database import Database, prefix_of
 from cluster.primitives.redis.limits import SMALL
-from cluster.primitives.redis.replies import CommandError, error
+from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.state.commands import EMPTY, REPLIES
@@ -32,6 +32,11 @@ if TYPE_CHECKING:
 TakeCommand: TypeAlias = tuple[int, int, int, int, bytes, int, bytes, int]
 """namespace, flags, one command, and the size limit of values at the client's node"""
 
+WAITED: Final = 16
+"""Flag beside those of the protocol, which only nodes set, from level 19 on: the command has waited
+before, so it passes over keys of another type."""
+
+_WRONG_TYPE: Final = error(WRONG_TYPE)
 _NULLS: Final = (b"*-1\r\n", b"$-1\r\n", b"_\r\n")
 _NOTHING: Final[Result] = (EMPTY,)
 _NO_WAIT: Final = Wait(0, (), 0)
@@ -88,14 +93,18 @@ def take(context: Context, command: TakeCommand) -> Result:
     commands, wait = blocking.commands, blocking.wait
     if not commands:
         return running.MALFORMED
+    has_waited = flags & WAITED != 0
     flags &= TAGGED | RESP3
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
     db.write_in(context, value_bytes_max, packed)
     if not running.is_here(db, commands, context):
         return running.ELSEWHERE
-    replies: tuple[bytes, ...] = ()
+    # If it is put off, the door calls again: after an empty reply with the flag.
+    replies: tuple[bytes, ...] = (b"",) if has_waited else ()
     if context.redis_work < running.ENTRY_WORK_MAX:
         reply = _run(db, blocking, context.level)
+        if has_waited and reply == _WRONG_TYPE:
+            reply = _run_narrowed(db, blocking)
         context.redis_work += 1 + db.take_work()
         if wait.keys and reply in _NULLS:
             return _NOTHING
@@ -118,6 +127,23 @@ def _run(db: Database, blocking: Blocking, level: int) -> bytes:
         return error(str(failure))
 
 
+def _run_narrowed(db: Database, blocking: Blocking) -> bytes:
+    """Runs the command without its keys of another type."""
+    wait = blocking.wait
+    narrow = wait.narrow
+    if narrow is None:
+        return _WRONG_TYPE
+    kept: list[int] = []
+    try:
+        for at, key in enumerate(wait.keys):
+            record = db.find(key)
+            if record is None or record.kind == wait.kind:
+                kept.append(at)
+    except CommandError as failure:
+        return error(str(failure))
+    return running.run(db, narrow(blocking.commands[0], kept)) if kept else _NULLS[0]
+
+
 def await_data(view: View, args: Sequence[object]) -> ReadResult:
     blocking = _blocking_in(args)
     if not blocking.commands:
@@ -126,6 +152,8 @@ def await_data(view: View, args: Sequence[object]) -> ReadResult:
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
     db.set_level(view.level)
     reply = running.run(db, blocking.commands[0])
+    if reply == _WRONG_TYPE and cast(int, args[1]) & WAITED:
+        reply = _run_narrowed(db, blocking)
     return _NOTHING if reply in _NULLS and blocking.wait.keys else (0, REPLIES, (reply,))
 
 
@@ -142,6 +170,33 @@ def finds(args: Sequence[object], txn: ReadTransaction) -> bool:
         if keyspace.get(txn, full) is not None:
             return True
     return read_level(txn)[0] < SCRIPTS  # Then the try is refused, which tells the client why.
+
+
+def fails(args: Sequence[object], txn: ReadTransaction) -> bool:
+    """Whether a pop meets a key of another type."""
+    blocking = _blocking_in(args)
+    if blocking.wait.kind == STREAM:
+        return False
+    for full in blocking.full_keys:
+        record = keyspace.get(txn, full)
+        if record is not None and record.kind != blocking.wait.kind:
+            return True
+    return False
+
+
+def after_waiting(args: tuple[object, ...], level: int) -> tuple[object, ...]:
+    fields: Sequence[Any] = args
+    flags: int = fields[1]
+    if level < LARGE_REDIS or flags & WAITED:
+        return args
+    head: tuple[object, ...] = (args[0], flags | WAITED)
+    return head + args[2:]
+
+
+def level_of_take(command: Sequence[object]) -> int:
+    fields: Sequence[Any] = command
+    flags: int = fields[5]
+    return LARGE_REDIS if flags & WAITED else SCRIPTS
 
 
 def pushed_to(command: Sequence[object]) -> Topics:

@@ -25,6 +25,9 @@ class Sleeper:
         self.heard.append("again")
         self.order.append(self.name)
 
+    def stays(self) -> None:
+        pass
+
     def wait_over(self) -> None:
         self.heard.append("over")
 

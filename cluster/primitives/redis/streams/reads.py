@@ -160,7 +160,14 @@ def blocks(words: Words) -> Wait | None:
         return None
     resolves = read.group is None and b"$" in read.ids
     resolve = (RESOLVE, *words[1:]) if resolves else ()
-    return Wait(STREAM, read.keys, read.timeout_ms, line=read.group or b"", resolve=resolve)
+    line, narrow = read.group or b"", _narrow if read.group is None else None
+    return Wait(STREAM, read.keys, read.timeout_ms, line=line, resolve=resolve, narrow=narrow)
+
+
+def _narrow(words: Words, kept: list[int]) -> Words:
+    read = _Read(words)
+    options = words[: len(words) - 2 * len(read.keys)]
+    return (*options, *[read.keys[at] for at in kept], *[read.ids[at] for at in kept])
 
 
 def _starts(db: Database, read: _Read) -> list[tuple[Named | None, Id]]:
