@@ -52,7 +52,7 @@ def warn_about_content(data: bytes, file: str | Path | None) -> None:
     """
     source = file or "stdin"
     if not data:
-        _warn(f"{source} is empty: the empty value is kept")
+        warn(f"{source} is empty: the empty value is kept")
         return
     encoding = next((name for mark, name in _MARKS if data.startswith(mark)), None)
     try:
@@ -62,18 +62,18 @@ def warn_about_content(data: bytes, file: str | Path | None) -> None:
     if "\x00" in text:
         return  # Binary data may begin and end with any bytes.
     if encoding:
-        _warn(
+        warn(
             f"{source} begins with a {encoding} byte order mark, which is kept in the value:"
             " if that is not intended, save it as UTF-8 without the mark"
         )
     if text.endswith("\n") and (file or _stdin_is_file()):
-        _warn(
+        warn(
             f"{source} ends with a newline, which is kept in the value:"
             " if that is not intended, write the file with printf %s"
         )
 
 
-def _warn(message: str) -> None:
+def warn(message: str) -> None:
     context = click.get_current_context(silent=True)
     settings = None if context is None else context.find_object(Settings)
     if settings is not None and settings.output_format == "json":

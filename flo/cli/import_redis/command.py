@@ -18,11 +18,13 @@ from flo._util.happy_eyeballs import own_addresses
 from flo.cli.common import output
 from flo.cli.common.connecting import run_with_client
 from flo.cli.common.credentials import TlsFiles
+from flo.cli.common.data import warn
 from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_NO, EXIT_OK
 from flo.cli.common.progress import Progress
 from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo
 from flo.cli.import_redis.copying import Copier
+from flo.cli.import_redis.gaps import gaps
 from flo.cli.import_redis.ledger import Ledger
 from flo.cli.import_redis.reading import Reader
 from flo.cli.import_redis.servers import PASSWORD_VARIABLE, ImportFailedError, Server, parse_url
@@ -74,16 +76,20 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
         with ExitStack() as stack:
             source = Server(f"Redis at {address}", [url], timeout_s, password)
             stack.callback(source.close)
-            routes = _routes(source, selection, patient=False)
+            info = _info(source, selection, patient=False)
+            routes = _routes(source, selection, info or "")
             key = settings.credentials.key
             target = Server(f"Flo at {settings.host}", _node_urls(settings), timeout_s, key)
             target.credentials = _FLO_CREDENTIALS
             stack.callback(target.close)
+            for gap in gaps(source, target, info, routes):
+                warn(gap)
             ledger = stack.enter_context(closing(Ledger()))
             each_key = _Pass(source, target, ledger, selection)
             each_key.run(routes, comparing=False)
             # A database that was empty may have keys by now.
-            each_key.run(routes | _routes(source, selection, patient=True), comparing=True)
+            info = _info(source, selection, patient=True)
+            each_key.run(routes | _routes(source, selection, info or ""), comparing=True)
             return _print_result(settings, address, ledger)
     except KeyboardInterrupt:
         echo("flo: the import is incomplete: the same command resumes it", err=True)
@@ -100,9 +106,19 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
     return EXIT_FAILED
 
 
-def _routes(source: Server, selection: Selection, *, patient: bool) -> dict[int, str]:
+def _info(source: Server, selection: Selection, *, patient: bool) -> str | None:
+    """None if the source refuses it, and the databases are known without it."""
+    (reply,) = source.send([("INFO",)], patient=patient)
+    if isinstance(reply, bytes):
+        return reply.decode(errors="replace")
+    if selection.databases:
+        return None
+    problem = "refuses INFO, which lists its databases (name them with --db, or allow +info)"
+    raise source.failure("REFUSED", problem, reply)
+
+
+def _routes(source: Server, selection: Selection, info: str) -> dict[int, str]:
     """For each database of the source, what to select in the cluster."""
-    info = source.call("INFO", patient=patient).decode(errors="replace")
     if "flo_version:" in info:
         raise click.UsageError(
             "the URL names a Flo node, not Redis: --host names the target, and `flo export` copies"

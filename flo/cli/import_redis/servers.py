@@ -73,7 +73,7 @@ class Server:
         """The reply to a command that must not be refused."""
         (reply,) = self.send([command], patient=patient)
         if isinstance(reply, redis.ResponseError):
-            raise self._failure("REFUSED", f"refuses {command[0]!s}", reply)
+            raise self.failure("REFUSED", f"refuses {command[0]!s}", reply)
         return reply
 
     def send(self, commands: Sequence[Command], *, patient: bool = True) -> list[Reply]:
@@ -84,14 +84,14 @@ class Server:
                 return self._exchange(commands) if commands else []
             except redis.AuthenticationError as error:
                 problem = f"does not accept {self.credentials}"
-                raise self._failure("UNAUTHORIZED", problem, error) from None
+                raise self.failure("UNAUTHORIZED", problem, error) from None
             except redis.ResponseError as error:
-                raise self._failure("REFUSED", "refuses the import", error) from None
+                raise self.failure("REFUSED", "refuses the import", error) from None
             except (redis.RedisError, OSError, ValueError) as error:
                 self.close()
                 if time.monotonic() >= until:
                     problem = "does not answer (check its address, and whether it uses TLS)"
-                    raise self._failure("CONNECTION_FAILED", problem, error) from None
+                    raise self.failure("CONNECTION_FAILED", problem, error) from None
                 self._connections.rotate(-1)
                 time.sleep(_PAUSE_S)
 
@@ -110,7 +110,7 @@ class Server:
                 replies.append(error.with_traceback(None))
         return replies
 
-    def _failure(self, code: str, problem: str, error: Exception) -> ImportFailedError:
+    def failure(self, code: str, problem: str, error: Exception) -> ImportFailedError:
         # A server that does not know AUTH repeats its arguments.
         cause = str(error).partition(", with args beginning")[0]
         if password := self._connections[0].password:

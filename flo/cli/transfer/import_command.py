@@ -69,7 +69,8 @@ def import_command(
     A file may be compressed with gzip. If FILE is a directory of flo backup, it is unpacked in
     TMPDIR. All namespaces are imported, unless --namespace names one. `flo import redis URL` copies
     the keys of all types, and compares them at the end. The URL is redis://USER:PASSWORD@HOST:PORT,
-    or rediss:// for TLS; the password may be in REDISCLI_AUTH instead.
+    or rediss:// for TLS; the password may be in REDISCLI_AUTH instead. It first warns of
+    commands and settings that the source uses and the cluster lacks.
 
     Existing objects stay as they are, and make the exit code 1. After an interruption, repeat the
     command: nothing is imported twice.

@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 from click.testing import CliRunner
-from redis import Redis
+from redis import Redis, ResponseError
 
 from bench.harness.cluster_view import wait_until_led
 from cluster.testing import HeldPorts
@@ -233,6 +233,82 @@ def test_the_first_key_of_another_database_is_found(move, monkeypatch):
 
     monkeypatch.setattr(Copier, "copy", copy_and_create)
     assert move() == {"written": 1, "different": 1}
+
+
+def warnings_of(move, url, *options):
+    ran = move.run("redis", url, "--format", "json", *options)
+    assert (ran.exit_code, "warnings" in json.loads(ran.stdout)) == (0, False), ran.stderr
+    return [json.loads(line)["warning"]["message"] for line in ran.stderr.splitlines()]
+
+
+def test_what_flo_lacks_is_named_before_the_copy(move, monkeypatch):
+    source = move.source
+    source.mset({"a": "x", "b": "y"})
+    source.config_set("maxmemory-policy", "allkeys-lru", "notify-keyspace-events", "K")
+    source.bgsave(), source.slowlog_len(), source.memory_stats(), source.function_list()
+    with pytest.raises(ResponseError):
+        source.fcall("missing", 0)
+    assert warnings_of(move, move.url) == warnings_of(move, move.url) == []
+
+    source.config_set("maxmemory", "1gb", "notify-keyspace-events", "Ex")
+    source.function_load("#!lua name=l\nredis.register_function('f', function() return 1 end)")
+    source.fcall("f", 0), source.fcall("f", 0), source.client_tracking_on(), source.lcs("a", "b")
+    source.copy("a", "a", destination_db=19)
+    source.execute_command("ACL SETUSER", "shop")
+    expected = [
+        "use FCALL (2 calls), FUNCTION LOAD (1 call), which Flo does not serve: use EVAL",
+        "use CLIENT TRACKING (1 call), which Flo does not serve: turn client-side caching off",
+        "use LCS (1 call), which Flo does not serve: read the values",
+        "beyond 1073741824 bytes (maxmemory-policy allkeys-lru)",
+        "keyspace notifications (xE)",
+        "database 19, and Flo has only 0 to 15",
+        "has functions",
+        "has 2 users",
+    ]
+    for part, warning in zip(expected, warnings_of(move, move.url, "--db", "0"), strict=True):
+        assert part in warning
+
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(Copier, "copy", interrupt)
+    assert move.run("redis", f"{move.url}/0").stderr.count("flo: warning: ") == len(expected)
+
+
+def test_a_source_may_refuse_info_and_config(move):
+    move.source.set("a", 1)
+    move.source.config_set("maxmemory", "1gb", "maxmemory-policy", "volatile-lru")
+    move.source.execute_command("ACL SETUSER", "ro", "on", f">{PASSWORD}", "~*", "+@read")
+    url = f"redis://ro:{PASSWORD}@{move.address}"
+    ran = move.run("redis", url)
+    assert (ran.exit_code, "name them with --db" in ran.stderr) == (3, True)
+    info, config = warnings_of(move, url, "--db", "0")
+    assert ("refuses INFO" in info, "refuses CONFIG GET" in config) == (True, True)
+    assert move.target.get("a") == b"1"
+    move.source.execute_command("ACL SETUSER", "ro", "+info")
+    evicts, config = warnings_of(move, url)
+    assert ("volatile-lru" in evicts, "refuses CONFIG GET" in config) == (True, True)
+
+
+def test_statistics_of_other_versions_and_of_modules(move, monkeypatch):
+    lines = ["client:calls=3", "flushall|async:calls=1", "JSON.GET:calls=9", "config:calls=1"]
+    lines += [f"x.c{number}:calls=1,usec=1" for number in range(51)]
+    send = Server.send
+
+    def as_another_redis(server, commands, **options):
+        replies = send(server, commands, **options)
+        if commands == [("INFO", "commandstats")]:
+            return ["".join(f"cmdstat_{line}\r\n" for line in lines).encode()]
+        return (
+            [replies[0] + b"module:name=ReJSON,ver=1\r\n"] if commands == [("INFO",)] else replies
+        )
+
+    monkeypatch.setattr(Server, "send", as_another_redis)
+    move.target.set("stays", 1)
+    known, unknown, more, modules = warnings_of(move, move.url)
+    assert "use JSON.GET (9 calls), which Flo does not serve: use the JSON documents" in known
+    assert (unknown.count("X.C"), "2 more" in more, "(ReJSON)" in modules) == (49, True, True)
+    assert move.target.get("stays") == b"1"
 
 
 def test_a_replica_without_its_master_is_refused(move):
