@@ -86,7 +86,8 @@ def _found(old: Offline, made: States) -> Offline:
     """Empty partitions with the level and settings of the old ones, and numbers above theirs."""
     level = max(old.states.replicas[number].level for number in old.partitions)
     entry = Entry(1, 1, bytes([LEVEL_KIND]) + encode_level(level, release_of(level)))
-    former, events = [], (0, 0)
+    former = []
+    events = (0, 0)
     for number in old.partitions:
         with old.changing(number) as context:
             former.append(context)

@@ -64,6 +64,7 @@ class _Run:
         self.has_changed = db.changes != changes
 
     def change_of(self, key: bytes) -> tuple[bool, bool] | None:
+        self.db.step()
         return self._changed.get(self.db.prefix + key)
 
     def tell(self, kind: int, name: bytes, key: bytes) -> None:
@@ -96,6 +97,7 @@ def run_observed(db: Database, row: Command, words: Words, events: Events) -> by
         return function(db, words)
     if events.flags & EXPIRED and context.expiry.earliest_ms <= context.stamp_ms:
         for key in row.keys_in(words):
+            db.step()
             stored = keyspace.get(db.txn, db.prefix + key)
             if stored is not None:
                 events.note_if_expired(db.prefix + key, stored)
