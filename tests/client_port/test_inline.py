@@ -61,3 +61,10 @@ async def test_a_slow_first_line_is_guessed(tmp_path, monkeypatch, start, rest, 
         accepted._guess_protocol()  # As its timer will.
         client.send(rest)
         assert (await client.rest()).startswith(answer)
+
+
+@pytest.mark.long
+async def test_a_request_line_that_never_ends_gets_408(tmp_path):
+    async with one_node(tmp_path) as node, raw(node.endpoint) as client:
+        client.send(b"GET /heal")
+        assert (await client.answer()).status == 408

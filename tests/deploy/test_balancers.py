@@ -22,6 +22,7 @@ from tests.client_port.kit import frame_of
 from tests.deploy.balancers import NAME, haproxy, nginx, shown
 from tests.deploy.kit import output_of
 from tests.resp.connection import TIMEOUT_S, Connection, words
+from tests.support.browser import chromium
 from tests.support.prerequisites import require_program
 from tests.support.processes import child_environment
 from tests.support.waiting import until, until_sync
@@ -261,6 +262,17 @@ def test_the_console_is_its_own_origin_behind_nginx(front, tmp_path):
     log = tmp_path / "nginx" / "access.log"
     until_sync(lambda: "/ws 101" in log.read_text())
     assert "secret" not in log.read_text()
+
+
+@pytest.mark.long
+async def test_a_browser_shows_the_console_through_nginx(front):
+    front.ask("PUT", "/v1/kv/in-the-console", b"v")
+    async with chromium(f"--host-resolver-rules=MAP {NAME} 127.0.0.1") as browser:
+        page = await browser.new_page(ignore_https_errors=True)
+        await page.goto(f"https://{front.host}/#/keys", timeout=TIMEOUT_S * 1000)
+        await page.get_by_text("in-the-console").first.wait_for(timeout=TIMEOUT_S * 1000)
+        put = "async () => (await fetch('v1/kv/b', { method: 'PUT', body: 'v' })).status"
+        assert await page.evaluate(put) == 200
 
 
 def test_a_long_poll_through_nginx(cluster, front):

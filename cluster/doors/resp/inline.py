@@ -16,6 +16,7 @@ _WORD: Final = re.compile(
     re.VERBOSE,
 )
 """A quote may begin within a word, and ends it."""
+_EMPTY_LINES: Final = re.compile(rb"(?:\r?\n)+")
 _ESCAPE: Final = re.compile(rb"\\(x[0-9a-fA-F]{2}|.)")
 _ESCAPED: Final = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
 _HTTP_VERSION: Final = re.compile(rb"""HTTP/\d[^"']*""", re.IGNORECASE)
@@ -36,6 +37,9 @@ def is_request_line(line: bytes) -> bool:
 def read_inline(data: bytes, start: int) -> tuple[tuple[bytes, ...], int]:
     """The words of the line at `start`, and where it ends; 0 if it is incomplete. Raises
     `ProtocolError`."""
+    empty = _EMPTY_LINES.match(data, start)
+    if empty is not None:
+        return (), empty.end()
     end = data.find(b"\n", start, start + LINE_BYTES_MAX)
     if end >= 0:
         return _words_of(data[start:end].lstrip()), end + 1
