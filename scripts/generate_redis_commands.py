@@ -12,6 +12,9 @@ _TITLES = {
     "list": "Lists",
     "set": "Sets",
     "sorted-set": "Sorted sets",
+    "bitmap": "Bitmaps",
+    "hyperloglog": "HyperLogLog",
+    "geo": "Positions",
     "stream": "Streams",
     "pubsub": "Pub/Sub",
 }

@@ -39,8 +39,18 @@ DIFFERENCES = {
         ("CLIENT NO-TOUCH ON", "+OK"),
     ],
     "a key that only the elements name could live in another partition": [
-        ("SADD s 1; SORT s BY w*", "-ERR SORT with GET, or BY with a pattern, is not served"),
-        ("SADD s 1; SORT_RO s GET #", "-ERR SORT with GET, or BY with a pattern, is not served"),
+        (f"SELECT {SPREAD}; SORT s BY w*", "-CROSSSLOT the keys of the pattern 'w*'"),
+        (f"SELECT {SPREAD}; SORT_RO {{a}}s GET {{b}}*", "-CROSSSLOT the keys of the pattern"),
+    ],
+    "PFCOUNT is a read, so it does not store its count in the value": [
+        ("PFADD p a; PFCOUNT p; GETBIT p 120", ":1"),
+        ("PFADD p a; WATCH p; PFCOUNT p; MULTI; EXEC", "*0"),
+    ],
+    "a search finds all members in its area, also those on the edge of the map": [
+        ("GEOADD g 180 0 a; GEORADIUS g 179.9999 0 1 km", "*1"),
+    ],
+    "a number below the range of a field saturates at its minimum": [
+        (f"BITFIELD b OVERFLOW SAT SET i8 0 {-(2**63)}; BITFIELD b GET i8 0", "*1\r\n:-128"),
     ],
     "fields and members are in the order of their digests": [
         ("HSET h b 2 a 1; HVALS h", "*2\r\n$1\r\n1"),

@@ -128,6 +128,7 @@ _GLOB_PARTS = words(
     "* * * * ? ? a a b c k m 1 [a-c] [c-a] [^a] [ab] [] [^] [a-] [\\]] [ ] \\ \\* -"
 )
 _JUNK = (b"junk", b"a\r\nb", b"\xff", *words("NX GET LIMIT WITHSCORES MATCH COUNT REV"))
+_OWN = b"own."
 _YEAR_2200_S = 7_258_118_400
 TIME_STEP_S = 1000
 """Relative times are distinct multiples of this, so that no reply depends on the test's speed."""
@@ -140,6 +141,7 @@ class Arguments:
         self, rng: Random, tag: bytes = b"", *, is_spread: bool = False, areas: Sequence[Area] = ()
     ) -> None:
         self.rng = rng
+        self._tag = tag
         names = [each for each in _NAMES if each or not is_spread]
         self.keys = [tag + each for each in rng.sample(names, 4) + rng.sample(_LONG_NAMES, 2)]
         rng.shuffle(self.keys)
@@ -171,7 +173,7 @@ class Arguments:
         if place == len(command):
             return (*command, min(self.keys, key=len))
         is_key = command[place] in (*self.keys, self.equal_scores, self.always_string)
-        if is_key or command[0].upper() == b"CLIENT":
+        if is_key or _OWN in command[place] or command[0].upper() == b"CLIENT":
             return command[:place]
         rest = (self.rng.choice(_JUNK), *command[place + 1 :])
         return command[:place] + self.rng.choice(((), rest))
@@ -193,6 +195,10 @@ class Arguments:
 
     def key(self) -> bytes:
         return self.rng.choice(self.keys)
+
+    def own(self, *names: str) -> bytes:
+        """A key that only the forms of one area name."""
+        return self._tag + _OWN + self.rng.choice(names).encode()
 
     def string(self) -> bytes:
         return self.mostly(self.rng.choice(self.keys[:3]), self.keys)

@@ -6,7 +6,7 @@ from random import Random
 
 import msgpack
 
-from tests.resp import grammar, grammar_lists
+from tests.resp import grammar, grammar_bitmaps, grammar_lists
 from tests.resp.area import Area
 from tests.resp.connection import Command
 
@@ -24,6 +24,15 @@ _CALLED = [
     *[form for form in grammar_lists.AREA.forms if not form.startswith("B")],
     *("HSET hash member value", "HMGET hash member [member]", "HINCRBY hash member integer"),
     *("SADD set member [member]", "SMISMEMBER set member [member]", "SCARD set"),
+    *[form for form in grammar_bitmaps.AREA.forms if "OVERFLOW" not in form],
+    *("PFADD sketch value [value]", "PFCOUNT sketch [sketch]", "PFMERGE sketch [sketch]"),
+    *(
+        "GEOADD places longitude latitude member",
+        "GEOPOS places member",
+        "GEODIST places member member",
+    ),
+    "GEOSEARCH places FROMMEMBER member BYRADIUS length unit ASC [WITHDIST|WITHCOORD|WITHHASH]",
+    "SORT ids [BY weights|GET pattern|DESC]",
     *("PING", "ECHO value", "NOTHING", "GET", "MULTI", "WATCH key", "SCRIPT FLUSH"),
 ]
 """Without replies that depend on time, chance or order."""

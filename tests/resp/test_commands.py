@@ -10,6 +10,7 @@ from tests.resp.connection import words
 from tests.resp.differences import DIFFERENCES
 from tests.resp.grammar_pubsub import random_steps
 from tests.resp.scenarios import Scenario, Step
+from tests.support.absent_commands import ABSENT, is_absent
 
 SCRIPTS = (
     "TIME; HELLO; HELLO 3; GET a; HELLO 2 SETNAME mine; GET a; CLIENT GETNAME",
@@ -69,6 +70,12 @@ def test_every_command_is_tested(flo):
     commands += [command for _, pipeline in random_steps(0) for command in pipeline]
     tested = {b"|".join(each[:size]).lower() for each in commands for size in (1, 2)}
     assert not table_of(flo).keys() - tested - set(TESTED_BELOW)
+
+
+def test_the_manual_lists_every_absent_command(redis, flo):
+    theirs, ours = ({name.decode() for name in table_of(client)} for client in (redis, flo))
+    assert theirs >= ABSENT
+    assert not [name for name in theirs - ours if not is_absent(name) and "|help" not in name]
 
 
 def test_arity_access_and_key_positions(redis, flo):

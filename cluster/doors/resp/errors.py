@@ -39,11 +39,10 @@ _INSTEAD: Final = {
     "copy keys with flo import redis, or with flo export and flo import": (
         "DUMP RESTORE RESTORE-ASKING MIGRATE MOVE SWAPDB"
     ),
-    "use GETRANGE and SETRANGE": "SUBSTR SETBIT GETBIT BITCOUNT BITOP BITPOS BITFIELD BITFIELD_RO",
-    "use a sorted set": (
-        "PFADD PFCOUNT PFMERGE PFDEBUG PFSELFTEST GEOADD GEODIST GEOHASH GEOPOS GEORADIUS"
-        " GEORADIUS_RO GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEOSEARCH GEOSEARCHSTORE TS."
-    ),
+    "use GETRANGE": "SUBSTR",
+    "use COMMAND GETKEYS": "COMMAND|GETKEYSANDFLAGS",
+    "read the value with GET": "PFDEBUG PFSELFTEST",
+    "use a sorted set": "TS.",
     "use the JSON documents of Flo's own client": "JSON.",
     "keep an index in a sorted set": "FT.",
     "settings are in flo.toml": "CONFIG|RESETSTAT CONFIG|REWRITE",

@@ -169,18 +169,18 @@ class Command:
             key = words[1]
             if is_tagged and len(key) + len(namespace) <= _SURELY_SHORT and 0 not in key:
                 return None
-            return _mistake_in(key, namespace, is_tagged)
+            return mistake_in_key(key, namespace, is_tagged)
         keys = self.keys_in(words)
         if len(keys) > limits.elements:
             return limits.too_many
         for key in keys:
-            mistake = _mistake_in(key, namespace, is_tagged)
+            mistake = mistake_in_key(key, namespace, is_tagged)
             if mistake is not None:
                 return mistake
         return None
 
 
-def _mistake_in(key: bytes, namespace: bytes, is_tagged: bool) -> str | None:
+def mistake_in_key(key: bytes, namespace: bytes, is_tagged: bool) -> str | None:
     most = min(KEY_BYTES_MAX, KEY_WITH_NAMESPACE_BYTES_MAX - len(namespace))
     if len(key) > most:
         return f"ERR the key has {len(key)} bytes: at most {most}"

@@ -180,6 +180,15 @@ def _copy(run: _Run) -> None:
     run.tell(GENERIC, b"copy_to", run.words[2])
 
 
+def _bitfield(run: _Run) -> None:
+    """If all its changes have failed, it has only made or lengthened the key."""
+    changes = sum([word.upper() in (b"SET", b"INCRBY") for word in run.words[2:]])
+    if changes > sum([run.reply.count(null) for null in _NULLS]):
+        run.tell(STRINGS, b"setbit", run.words[1])
+    elif run.change_of(run.words[1]) == (False, True):
+        run.tell_new(run.words[1])
+
+
 # --- collections ---
 
 
@@ -302,6 +311,10 @@ RULES: Final[dict[str, _Rule]] = {
     **_rules(_mset, "mset msetnx setnx getset"),
     **_as(STRINGS, b"incrby", "incr decr incrby decrby"),
     **_as_named(STRINGS, "append setrange incrbyfloat"),
+    **_as_named(STRINGS, "setbit"),
+    "bitfield": _bitfield,
+    "bitop": partial(_stored, STRINGS, b"set", 0),
+    **_as(STRINGS, b"pfadd", "pfadd pfmerge"),
     **_as(HASHES, b"hset", "hset hmset hsetnx"),
     **_as_named(HASHES, "hdel hincrby hincrbyfloat"),
     **_as(LISTS, b"lpush", "lpush lpushx"),
@@ -320,6 +333,9 @@ RULES: Final[dict[str, _Rule]] = {
     "bzpopmin": partial(_popped, ZSETS, b"zpopmin"),
     "bzpopmax": partial(_popped, ZSETS, b"zpopmax"),
     **_stores(ZSETS, "zrangestore zinterstore zunionstore zdiffstore"),
+    **_as(ZSETS, b"zadd", "geoadd"),
+    **_stores(ZSETS, "geosearchstore"),
+    **_rules(partial(_stored, ZSETS, b"georadiusstore", -1), "georadius georadiusbymember"),
     "xadd": _xadd,
     **_as_named(STREAMS, "xtrim xdel"),
     **_as_named(STREAMS, "xgroup|create xgroup|setid xgroup|destroy", 2),

@@ -1,11 +1,11 @@
-"""SORT and SORT_RO, without patterns: these name keys that only the elements reveal."""
+"""SORT and SORT_RO."""
 
 from __future__ import annotations
 
 from sys import float_info
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import SCRIPTS
+from cluster.levels import LARGE_REDIS, SCRIPTS
 from cluster.primitives.kv.kept import LIST, SET, ZSET
 from cluster.primitives.redis.command import Command
 from cluster.primitives.redis.field_reads import checked_bulks
@@ -13,43 +13,52 @@ from cluster.primitives.redis.field_rows import Fields
 from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.list_rows import RIGHT, ListRows
 from cluster.primitives.redis.numbers import to_float, to_int
-from cluster.primitives.redis.replies import SYNTAX, CommandError, array, integer
+from cluster.primitives.redis.ordering import order_of
+from cluster.primitives.redis.replies import SYNTAX, CommandError, array, bulk, integer, null
+from cluster.primitives.redis.sort_patterns import KeyPattern
 from cluster.primitives.redis.zset_ranges import by_rank
 from cluster.primitives.redis.zset_rows import SCORE_BYTES, Zset
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from cluster.primitives.kv.keyspace import Record
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
 
 _ARGUMENTS: Final = {b"LIMIT": 2, b"STORE": 1, b"BY": 1, b"GET": 1}
+_BULK_BYTES: Final = 16
 _NO_NUMBER: Final = "ERR One or more scores can't be converted into double"
 _PATTERNS: Final = (
     "ERR SORT with GET, or BY with a pattern, is not served by Flo: fetch the other keys with MGET"
     " or in a script, or keep the weights in a sorted set"
 )
+"""Below the level `LARGE_REDIS`."""
 
 
 class _Options:
-    __slots__ = ("back", "by_bytes", "limit", "offset", "sorts", "target")
+    __slots__ = ("back", "by", "by_bytes", "gets", "limit", "offset", "sorts", "target")
 
-    def __init__(self, words: Words) -> None:
+    def __init__(self, db: Database, words: Words) -> None:
         self.back = False
         self.by_bytes = False
         self.sorts = True
         self.offset = 0
         self.limit = -1
         self.target: bytes | None = None
+        self.by: KeyPattern | None = None
+        self.gets: list[KeyPattern] = []
         at = 2
         while at < len(words):
             option = words[at].upper()
             end = at + 1 + _ARGUMENTS.get(option, 0)
             if end > len(words) or (option == b"STORE" and words[0].upper() == b"SORT_RO"):
                 raise CommandError(SYNTAX)
-            self._take(option, words[at + 1 : end])
+            db.step()
+            self._take(db, words[1], option, words[at + 1 : end])
             at = end
 
-    def _take(self, option: bytes, arguments: Words) -> None:
+    def _take(self, db: Database, key: bytes, option: bytes, arguments: Words) -> None:
         if option in (b"ASC", b"DESC"):
             self.back = option == b"DESC"
         elif option == b"ALPHA":
@@ -60,8 +69,12 @@ class _Options:
             self.target = arguments[0]
         elif option == b"BY" and b"*" not in arguments[0]:
             self.sorts = False
-        else:
+        elif not arguments or db.level < LARGE_REDIS:
             raise CommandError(_PATTERNS if arguments else SYNTAX)
+        elif option == b"BY":
+            self.by = KeyPattern(db, arguments[0], key)
+        else:
+            self.gets.append(KeyPattern(db, arguments[0], key))
 
     def indexes(self, count: int) -> tuple[int, int]:
         """The first and the last of those that LIMIT chooses, counted in ascending order."""
@@ -70,24 +83,53 @@ class _Options:
 
 
 def _sort(db: Database, words: Words) -> bytes:
-    options = _Options(words)
+    options = _Options(db, words)
     record = db.find(words[1])
     if options.sorts or record is None or record.kind == SET:
-        elements = sorted(_read(db, words[1], record, None))
-        if options.sorts and not options.by_bytes:
-            elements.sort(key=_number)
-        # A set has no order that DESC could turn.
-        options.back = options.back and (options.sorts or options.target is not None)
-        first, last = options.indexes(len(elements))
-        elements = elements[first : last + 1] if first <= last else []
+        elements = _in_order(db, _read(db, words[1], record, None), options)
     else:
         elements = _read(db, words[1], record, options)
-    if options.back:
-        elements.reverse()
+        if options.back:
+            elements.reverse()
+    if options.gets:
+        values = _values(db, elements, options.gets)
+        if options.target is None:
+            return array([null(db.resp3) if each is None else bulk(each) for each in values])
+        elements = [each or b"" for each in values]
     if options.target is None:
         return array(checked_bulks(db, elements))
     _store(db, options.target, elements)
     return integer(len(elements))
+
+
+def _in_order(db: Database, elements: list[bytes], options: _Options) -> list[bytes]:
+    """Those that LIMIT chooses. Equal numbers are ordered by their elements, equal texts not."""
+    by = options.by if options.sorts else None
+    # A set has no order that DESC could turn.
+    back = options.back and (options.sorts or options.target is not None)
+    if options.sorts and not options.by_bytes:
+        numbers: list[tuple[float, bytes]] = []
+        for element in elements:
+            db.step()
+            numbers.append((_number(element if by is None else by.value(element) or b""), element))
+        order = order_of(db, numbers, back=back)
+    elif by is None:
+        order = order_of(db, elements, back=back)
+    else:  # A missing text comes before the empty one.
+        texts = [by.value(element) for element in elements]
+        order = order_of(db, [(text is not None, text or b"") for text in texts], back=back)
+    end = None if options.limit < 0 else options.offset + options.limit
+    return [elements[index] for index in order[options.offset : end]]
+
+
+def _values(db: Database, elements: list[bytes], gets: list[KeyPattern]) -> Iterator[bytes | None]:
+    nbytes = 0
+    for element in elements:
+        for get in gets:
+            value = get.value(element)
+            nbytes += _BULK_BYTES + len(value or b"")
+            db.check_reply(nbytes)
+            yield value
 
 
 def _read(db: Database, key: bytes, record: Record | None, part: _Options | None) -> list[bytes]:
@@ -132,7 +174,7 @@ def _keys(words: Words) -> Words:
     return words[1:2] + target
 
 
-_OPTIONS: Final = "key [BY nosort] [LIMIT offset count] [ASC|DESC] [ALPHA]"
+_OPTIONS: Final = "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]"
 SORT_COMMANDS: Final = [
     Command(
         f"SORT {_OPTIONS} [STORE target]",

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.redis.bitmaps import BITMAP_COMMANDS
 from cluster.primitives.redis.event_setting import EVENT_INTERNALS
 from cluster.primitives.redis.expiring import EXPIRY_COMMANDS
+from cluster.primitives.redis.geo import GEO_COMMANDS
+from cluster.primitives.redis.geo_search import GEO_SEARCHES
 from cluster.primitives.redis.hashes import HASH_COMMANDS
+from cluster.primitives.redis.hll import HLL_COMMANDS
 from cluster.primitives.redis.keys import KEY_COMMANDS, WATCH
 from cluster.primitives.redis.listing import INTERNAL_COMMANDS, LISTING_COMMANDS
 from cluster.primitives.redis.lists import LIST_COMMANDS
@@ -30,6 +34,9 @@ GROUPS: Final = {
     "list": LIST_COMMANDS + LIST_POPS,
     "set": SET_COMMANDS,
     "sorted-set": ZSET_WRITES + ZSET_READS + ZSET_ALGEBRA + ZSET_POPS,
+    "bitmap": BITMAP_COMMANDS,
+    "hyperloglog": HLL_COMMANDS,
+    "geo": GEO_COMMANDS + GEO_SEARCHES,
     "stream": STREAM_COMMANDS,
     "scripting": SCRIPT_COMMANDS,
     "transactions": [WATCH],

@@ -20,6 +20,7 @@ from flo.wire.messages.redis import RedisRead, RedisReplies, RedisWrite
 from flo.wire.resp import decode_reply
 from flo.wire.status import Ran, Reason, Refusal
 from scripts.generate_redis_commands import PAGE, page
+from tests.support.absent_commands import ABSENT, EXCEPTIONS, is_absent
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.state.redis_bench import words_of
 
@@ -182,3 +183,10 @@ def test_commands_that_are_not_served_name_a_remedy(send):
 
 def test_the_documentation_lists_the_table():
     assert PAGE.read_text() == page(), "run make generate"
+
+
+def test_what_the_manual_lists_as_absent_is_not_served():
+    served = {row.name for rows in GROUPS.values() for row in rows}
+    assert not [name for name in served if is_absent(name)], "see docs/compatibility/redis.md"
+    assert served >= EXCEPTIONS
+    assert not [name for name in ABSENT if not not_served(tuple(name.encode().split(b"|")))]
