@@ -2,6 +2,7 @@
 
 from bench.commands.access import access
 from bench.commands.backup import backup
+from bench.commands.collections import collections
 from bench.commands.costs import client_cost, idle, queue_length
 from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
@@ -27,6 +28,7 @@ COMMANDS = {
         *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
         *(liveness, backup, storage, idle, client_cost, queue_length, scaling, processes),
         libraries,
+        collections,
     )
 }
 COUNTERS_ELSEWHERE = (

@@ -1,0 +1,209 @@
+"""Times commands on large collections, and watches what they do to the servers meanwhile."""
+
+import socket
+import threading
+import time
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from random import Random
+from typing import NamedTuple
+
+import uvloop
+
+from bench.harness.cluster_view import leader_of_database, replicas_of
+from bench.harness.footprint import resident_of
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.servers import Servers
+from bench.harness.tables import Row
+from bench.peers.redis import start_redis
+from bench.peers.resp import encode
+
+_BATCH = 5000
+_REPEATS = 200
+_TIMEOUT_S = 300
+_PAUSE_S = 0.01
+_PING, _PONG = encode(b"PING"), b"+PONG\r\n"
+
+
+class Step(NamedTuple):
+    name: str
+    requests: list[bytes]
+    """Each is sent when the one before it is answered."""
+    expected: bytes
+    """What each reply begins with."""
+    is_mean: bool = False
+    """Whether the time is that of one request, rather than of all."""
+
+
+class Server(NamedTuple):
+    port: int
+    pids: list[int]
+    terms: Callable[[], int | None]
+    """The sum of the terms of all partitions, if there are any."""
+
+
+@contextmanager
+def flo_server(directory: Path | None, settings: tuple[str, ...]) -> Generator[Server]:
+    """Three nodes; clients connect to the leader of database 0."""
+    with MeasuredCluster(3, 8, directory, settings=settings) as cluster:
+
+        def terms() -> int:
+            views = [replicas_of(port, _TIMEOUT_S) for port in cluster.client_ports.values()]
+            highest: dict[int, int] = {}
+            for each in (replica for view in views for replica in view):
+                highest[each["partition"]] = max(each["term"], highest.get(each["partition"], 0))
+            return sum(highest.values())
+
+        leader = uvloop.run(leader_of_database(cluster, 0))
+        yield Server(cluster.client_ports[leader], cluster.pids(), terms)
+
+
+@contextmanager
+def redis_server(directory: Path | None) -> Generator[Server]:
+    with Servers("redis", directory) as servers:
+        port = start_redis(servers, "redis")
+        yield Server(port, servers.pids(), lambda: None)
+
+
+def collection_steps(count: int) -> Iterator[Step]:
+    """The trims come last, as their garbage would slow the other steps."""
+    middle, quarter, rng = count // 2, count // 4, Random(0)
+
+    def load(name: bytes, key: bytes, words: Callable[[int], tuple[bytes, ...]]) -> Step:
+        batches = (range(at, min(count, at + _BATCH)) for at in range(0, count, _BATCH))
+        requests = [encode(name, key, *[w for n in each for w in words(n)]) for each in batches]
+        return Step(f"load with {name.decode()}", requests, b":")
+
+    def short(name: str, line: str, expected: str) -> Step:
+        return Step(name, [_line(line)] * _REPEATS, expected.encode(), is_mean=True)
+
+    def long(name: str, line: str, expected: str) -> Step:
+        return Step(name, [_line(line)], f"{expected}\r\n".encode())
+
+    element = _element(middle).decode()
+    yield load(b"ZADD", b"z", lambda number: (b"%d" % number, _element(number)))
+    yield short("ZRANK, middle", f"ZRANK z {element}", f":{middle}\r\n")
+    yield short("ZCOUNT, half", f"ZCOUNT z {quarter} ({quarter + middle}", f":{middle}\r\n")
+    yield short("ZRANGE, 10 in the middle", f"ZRANGE z {middle} {middle + 9}", "*10\r\n")
+    moved = rng.choices(range(count), k=_REPEATS)
+    moves = [encode(b"ZADD", b"z", b"%d.5" % number, _element(number)) for number in moved]
+    yield Step("ZADD, one score", moves, b":0\r\n", is_mean=True)
+    yield long("ZRANGE, all", "ZRANGE z 0 -1 WITHSCORES", f"*{2 * count}")
+    yield load(b"RPUSH", b"l", lambda number: (_element(number),))
+    yield short("LINDEX, middle", f"LINDEX l {middle}", f"${len(element)}\r\n{element}")
+    yield long("LRANGE, all", "LRANGE l 0 -1", f"*{count}")
+    yield long("LREM, one among all", f"LREM l 0 {element}", ":1")
+    yield load(b"HSET", b"h", lambda number: (_element(number), b"%d" % number))
+    yield long("HGETALL", "HGETALL h", f"*{2 * count}")
+    yield load(b"SADD", b"s", lambda number: (_element(number),))
+    yield long("SMEMBERS", "SMEMBERS s", f"*{count}")
+    yield long("ZREMRANGEBYSCORE, half", f"ZREMRANGEBYSCORE z 0 ({middle}", f":{middle}")
+    yield long("LTRIM, half", f"LTRIM l {middle} -1", "+OK")
+    yield long("ZREMRANGEBYRANK, rest", "ZREMRANGEBYRANK z 0 -11", f":{count - middle - 10}")
+
+
+def request_steps(commands: int, value_bytes: int) -> Iterator[Step]:
+    sets = [encode(b"SET", _element(number), bytes(128)) for number in range(commands)]
+    expected = b"+OK\r\n" + b"+QUEUED\r\n" * commands + b"*%d\r\n" % commands
+    transaction = b"".join([_line("MULTI"), *sets, _line("EXEC")])
+    yield Step(f"MULTI, {commands:,} SETs", [transaction], expected)
+    value, size = Random(0).randbytes(value_bytes), f"{value_bytes >> 20} MiB"
+    yield Step(f"SET, {size}", [encode(b"SET", b"value", value)], b"+OK\r\n")
+    yield Step(f"GET, {size}", [_line("GET value")], b"$%d\r\n%b" % (value_bytes, value))
+
+
+def measure(server: Server, step: Step) -> Row:
+    """`error` has the end of the first reply that was not the expected one."""
+    terms, error = server.terms(), None
+    with closing(_Client(server.port)) as client, _Watch(server) as watch:
+        began = time.perf_counter()
+        for request in step.requests:
+            reply = client.call(request)
+            if not reply.startswith(step.expected):
+                error = reply[-200:].decode(errors="replace").strip()
+                break
+        seconds = (time.perf_counter() - began) / (len(step.requests) if step.is_mean else 1)
+    after = server.terms()
+    return {
+        "ms": None if error else round(1000 * seconds, 2),
+        "peak_mib": round(watch.peak_mib),
+        "delay_ms": round(1000 * watch.delay_s),
+        "elections": None if terms is None or after is None else after - terms,
+        "error": error or watch.error,
+    }
+
+
+class _Client:
+    """A PING follows each request, so that a long reply needs no parsing to find its end."""
+
+    def __init__(self, port: int) -> None:
+        self._socket = socket.create_connection(("127.0.0.1", port), _TIMEOUT_S)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    def call(self, request: bytes) -> bytearray:
+        self._socket.sendall(request + _PING)
+        reply = bytearray()
+        while not reply.endswith(_PONG):
+            data = self._socket.recv(1 << 16)
+            if not data:
+                raise ConnectionError(f"the server closed the connection: {bytes(reply[-200:])!r}")
+            reply += data
+        del reply[-len(_PONG) :]
+        return reply
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+class _Watch:
+    """Samples the servers' memory, and writes to database 1, which is in another partition."""
+
+    def __init__(self, server: Server) -> None:
+        self._pids = server.pids
+        self._client = _Client(server.port)
+        self._client.call(_line("SELECT 1"))
+        self._ended = threading.Event()
+        self._threads = [threading.Thread(target=each) for each in (self._write, self._sample)]
+        self.peak_mib = self.delay_s = 0.0
+        self.error: str | None = None
+
+    def __enter__(self) -> "_Watch":
+        for thread in self._threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._ended.set()
+        for thread in self._threads:
+            thread.join()
+        self._client.close()
+
+    def _write(self) -> None:
+        while True:
+            began = time.perf_counter()
+            try:
+                reply = self._client.call(_line("SET small 1"))
+            except OSError as error:
+                self.error = f"the small write: {error}"
+                return
+            self.delay_s = max(self.delay_s, time.perf_counter() - began)
+            if reply != b"+OK\r\n":
+                self.error = f"the small write: {reply.decode(errors='replace').strip()}"
+            if self._ended.wait(_PAUSE_S):
+                return
+
+    def _sample(self) -> None:
+        while True:
+            for pid in self._pids:
+                self.peak_mib = max(self.peak_mib, resident_of(pid).anonymous)
+            if self._ended.wait(_PAUSE_S):
+                return
+
+
+def _element(number: int) -> bytes:
+    return b"element:%08d" % number
+
+
+def _line(line: str) -> bytes:
+    return encode(*line.encode().split())
