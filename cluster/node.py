@@ -151,7 +151,7 @@ class NodeCore:
         await self._network.close()
         self._parts.turns.stop()
         for partition in self._parts.groups.values():
-            partition.transfer.close()
+            partition.stop()
         self._parts.compaction.stop()
         self._parts.checkpointing.stop()
         self._parts.repairs.stop()

@@ -317,7 +317,7 @@ class NodeDescription:
 
     def _replica(self, number: int, *, digest: bool) -> dict[str, object]:
         partition, replica = self._partitions[number], self._row(number)
-        replica["posts"] = partition.look(read_count)
+        replica["posts"] = partition.look_roughly(read_count)
         if digest:
             replica["digest"] = partition.digest()
         return replica

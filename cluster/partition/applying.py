@@ -3,6 +3,7 @@
 import logging
 from typing import TYPE_CHECKING, Final
 
+from cluster.partition.slices import Slices
 from cluster.state.errors import StoreFull
 
 if TYPE_CHECKING:
@@ -18,13 +19,19 @@ logger = logging.getLogger("flo.partition")
 
 _APPLY_S: Final = 0.02
 """Time limit for applying in one turn: heartbeats and other partitions wait meanwhile."""
+_FIRST_SLICES: Final = 3
+"""Longer than that, so that ordinary entries do not rest."""
 _AGAIN_S: Final = 0.5
 """Delay before storing is tried again after the disk was full."""
 
 
 class Applying:
     """Applies the entries of one partition. While the disk is full, it applies nothing and loses
-    nothing."""
+    nothing.
+
+    A long entry, and the store of its changes, run in slices. While they rest, the state is half
+    changed: nothing may read it.
+    """
 
     disk_full = False
     """True while the state cannot be stored; committed entries then wait to be applied."""
@@ -46,30 +53,43 @@ class Applying:
         self._replica = replica
         self._clock = clock
         self._bytes_max = limits.apply_bytes_per_turn
+        self._slices = Slices(clock, _FIRST_SLICES)
+        replica.rests.rest = self._slices.rest
+        self.drop = self._slices.drop
+        """Ends resting work. The replica is unusable then, and its log has the entries."""
+        self._entries: list[Entry] = []
+        self._results: list[list[Result]] = []
         self._until = 0.0
-        self._has_time = lambda: clock.monotonic() < self._until
+        self._has_time = lambda: not self._slices.has_rested and clock.monotonic() < self._until
         self._replay_end = log.last_index if log.last_index > replica.applied_index else 0
         """The last entry that the log had at the start; 0 once that index is applied."""
         replica.progress.note_replay(is_on=self._replay_end > 0)
         log.note_applied(replica.applied_index)
 
+    @property
+    def is_resting(self) -> bool:
+        return self._slices.is_resting
+
+    @property
+    def has_long_work(self) -> bool:
+        """Whether `run` has to go on with it in the next turn."""
+        return self._slices.is_resting or (self._replica.has_long_store and not self._must_wait)
+
     def run(self) -> "list[tuple[Entry, list[Result]]]":
-        """Applies as many committed entries as fit in a turn; returns them with their results."""
-        if self._must_wait:
+        """Applies as many committed entries as fit in a turn; returns them with their results. Long
+        work comes first, and its entries are returned after its last slice."""
+        slices = self._slices
+        if not slices.is_resting and not self._take_work():
             return []
-        entries = self._group.take_committed(self._bytes_max)
-        if not entries:
-            return []
-        if len(entries) > 1:
-            self._until = self._clock.monotonic() + _APPLY_S
         try:
-            if self.disk_full:
-                self._replica.store()
-            results = self._replica.apply(entries, self._log.durable_index, self._has_time)
+            is_done = slices.resume() if slices.is_resting else slices.start(self._work)
         except StoreFull as error:
             # Nothing was applied; a later tick tries again.
             self._note_full(error)
             return []
+        if not is_done:
+            return []
+        entries, results, self._entries, self._results = self._entries, self._results, [], []
         if self.disk_full:
             self._note_space()
         applied_index = self._replica.applied_index
@@ -80,9 +100,27 @@ class Applying:
             self._replica.progress.note_replay(is_on=False)
         return [(entries[place], each) for place, each in enumerate(results)]
 
-    def store(self) -> None:
-        """Stores applied changes, unless the disk was full a moment ago."""
+    def _take_work(self) -> bool:
         if self._must_wait:
+            return False
+        if self._replica.has_long_store:
+            self._entries = []
+            return True
+        self._entries = self._group.take_committed(self._bytes_max)
+        if len(self._entries) > 1:
+            self._until = self._clock.monotonic() + _APPLY_S
+        return bool(self._entries)
+
+    def _work(self) -> None:
+        entries, replica = self._entries, self._replica
+        if self.disk_full or not entries:
+            replica.store()
+        if entries:
+            self._results = replica.apply(entries, self._log.durable_index, self._has_time)
+
+    def store(self) -> None:
+        """Stores applied changes, unless the disk was full a moment ago, or that is for `run`."""
+        if self._must_wait or self.has_long_work:
             return
         try:
             self._replica.store()

@@ -71,6 +71,9 @@ class Partition:
     commands_applied = 0
     """Commands applied since the node started, for the status document."""
     _apply_due = True
+    _owes_store = False
+    _before_ms = 0
+    """The applied time before the entries that are being applied."""
     _led_term = 0
     _leader_seen: "NodeId" = 0
 
@@ -170,6 +173,7 @@ class Partition:
         args = (code, *triple[:2], *args)
         # Until a turn notices a change of leadership, the open transactions belong to an old term.
         may_answer = not self.broken and self._led_term == self.group.leads_term
+        may_answer = may_answer and not self.applying.is_resting
         if not may_answer or not self._reads.transact_at_once(args, waiter):
             self.read(TRANSACT, args, waiter)
 
@@ -178,14 +182,27 @@ class Partition:
         result = self.look(partial(self._reads.read_applied, code, args))
         if result is None:
             waiter.on_not_leader(0)
-        else:
+        elif result:
             waiter.on_result(result)
+        elif self._reads.has_room:
+            self._reads.add_long(code, args, waiter)
+            self.is_asleep = False
+        else:
+            self.load.refuse(waiter, code, args)
 
     def look(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
-        """What `read` finds in the applied state; None if this replica must not be read."""
+        """What `read` finds in the applied state; None if this replica must not be read, also
+        while it `is_changing`."""
+        return None if self.is_changing else self.look_roughly(read)
+
+    def look_roughly(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
+        """As `look`, but meanwhile it reads the stored state, which is a few seconds older."""
         if not self.serves:
             return None
         try:
+            if self.is_changing:
+                with self.replica.backing.read() as stored:
+                    return read(stored)
             with self.replica.view(whole=False) as (txn, _):
                 return read(txn)
         except Exception as error:
@@ -195,9 +212,10 @@ class Partition:
             return None
 
     def digest(self) -> str | None:
-        """That of the applied state; None if this replica has stopped, as for a snapshot."""
+        """That of the applied state; None if this replica has stopped, as for a snapshot, or
+        `is_changing`."""
         try:
-            return None if self.broken else self.replica.digest()
+            return None if self.broken or self.is_changing else self.replica.digest()
         except Exception as error:
             self._break_or_raise(error)
             return None
@@ -235,7 +253,7 @@ class Partition:
         self.waiting.tick(self._clock.monotonic())
         self.transactions.end_idle()
         is_due = self.look_at_time()
-        rests = rests and not (is_due or self.unanswered or self.disk_full)
+        rests = rests and not (is_due or self.unanswered or self.disk_full or self.is_changing)
         self.is_asleep = rests and not len(self.waiting) and not len(self.transactions)
         if self.is_asleep and self.replica.notifier.flags and self.group.is_leader:
             self.is_asleep = self.replica.events_due_ms > self.stamps.now_ms() + _AWAKE_MS
@@ -278,12 +296,34 @@ class Partition:
             more = self._apply()
             self._notice_leadership()
             if self._reads.waiting:
-                more_reads = self._reads.serve(disk_full=self.disk_full)
-                more = more or more_reads or self.group.reads_can_start
+                more = self._serve_reads() or more
+            if self._owes_store:
+                self.store()
         except Exception as error:
             self._break_or_raise(error)
             return False
         return more or self._needs_entry()
+
+    def _serve_reads(self) -> bool:
+        reads, may_read = self._reads, not self.applying.has_long_work
+        more = may_read and reads.serve(disk_full=self.disk_full)
+        if reads.long.count:
+            reads.serve_long(may_begin=may_read)
+        return more or reads.long.count > 0 or self.group.reads_can_start
+
+    @property
+    def is_changing(self) -> bool:
+        """True during a long entry, and the store of its changes."""
+        return self.applying.is_resting
+
+    @property
+    def leads_long_work(self) -> bool:
+        """Whether calls wait for work that goes on here in slices."""
+        return not self.is_asleep and self.group.is_leader and self._has_long_work
+
+    @property
+    def _has_long_work(self) -> bool:
+        return self.is_changing or self._rounds.is_resting or self._reads.long.count > 0
 
     @property
     def level(self) -> int:
@@ -308,7 +348,7 @@ class Partition:
     def is_idle(self) -> bool:
         """True when no call is waiting and no entry is unapplied: nothing needs the next tick."""
         is_behind = self.group.commit_index > self.group.applied_index
-        return not (self.unanswered or len(self.waiting) or is_behind)
+        return not (self.unanswered or len(self.waiting) or is_behind or self.is_changing)
 
     @property
     def reads_served(self) -> int:
@@ -333,21 +373,26 @@ class Partition:
     # --- applying ---
 
     def _apply(self) -> bool:
-        group = self.group
+        group, applying = self.group, self.applying
         behind = group.commit_index - group.applied_index
-        if not behind or not (group.is_leader or self._apply_due or behind > _FOLLOWER_BACKLOG_MAX):
+        is_due = group.is_leader or self._apply_due or behind > _FOLLOWER_BACKLOG_MAX
+        was_long = applying.has_long_work
+        if not (behind and is_due) and not was_long:
             # No client waits for a follower's state, so it catches up only once per tick.
             return False
         self._apply_due = False
-        self.replica.listen(listening=bool(len(self.waiting)))
-        self.replica.ends.is_counting = group.is_ready
-        if group.is_leader:
-            self.replica.notifier.led_term = group.term
-        before_ms = self.replica.stamp_ms
-        applied = self.applying.run()
+        if not applying.is_resting:
+            self._rounds.drop()  # Its state is about to change.
+            self.replica.listen(listening=bool(len(self.waiting)))
+            self.replica.ends.is_counting = group.is_ready
+            if group.is_leader:
+                self.replica.notifier.led_term = group.term
+            self._before_ms = self.replica.stamp_ms
+        applied = applying.run()
         if not applied:
-            return False
-        if group.is_leader or self.replica.stamp_ms == before_ms:
+            self._apply_due = was_long and not applying.disk_full
+            return self._apply_due or applying.has_long_work
+        if group.is_leader or self.replica.stamp_ms == self._before_ms:
             self.stamps.follow(self.replica.stamp_ms)
         else:
             self.stamps.adopt(self.replica.stamp_ms)
@@ -372,7 +417,7 @@ class Partition:
             # One entry runs a limited number of timers: propose the next entry at once.
             self._proposing.time_due = group.accepts_proposals and group.is_ready
         self._apply_due = group.commit_index > group.applied_index
-        return self._apply_due
+        return self._apply_due or applying.has_long_work
 
     def _send_events(self) -> None:
         notifier, group = self.replica.notifier, self.group
@@ -385,8 +430,9 @@ class Partition:
             self._proposing.time_due = group.accepts_proposals and group.is_ready
 
     def store(self) -> None:
-        """Stores applied changes on disk, if that is possible now."""
-        if self.broken:
+        """Stores applied changes on disk, if that is possible now; else after the long work."""
+        self._owes_store = self._rounds.is_resting or self.is_changing
+        if self.broken or self._owes_store:
             return
         try:
             self.applying.store()
@@ -400,6 +446,8 @@ class Partition:
         self._proposing.time_due = False
         if self.broken or not self.group.accepts_proposals or not self.group.is_ready:
             return False
+        if self.is_changing:
+            return True
         now_ms = self.stamps.now_ms()
         behind_ms = now_ms - self.replica.due_ms
         is_urgent = len(self.waiting) > 0 or self.replica.events_due_ms <= now_ms
@@ -438,9 +486,16 @@ class Partition:
         """Stops this replica: it serves no requests and sends nothing any more."""
         self.broken, self.is_asleep = why, False  # The next pulse must omit it.
         self.transfer.close()
+        self.applying.drop()
         self.replica.thaw()  # Another thread may close its store next.
         self._reads.refuse_all()
         self._give_up_all()
+
+    def stop(self) -> None:
+        """Ends what holds files or transactions of the store, since the node stops."""
+        self.transfer.close()
+        if self._has_long_work:
+            self.retire("the node stops")
 
     def _break(self, error: BaseException) -> None:
         """Stops this replica after an error; the node and its other partitions go on."""

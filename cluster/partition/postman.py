@@ -68,6 +68,9 @@ class Postman:
     def look_at(self, source: int) -> None:
         """Delivers what is new. Call it when a partition has a new row or a new leader."""
         partition = self._partitions.get(source)
+        if partition is not None and partition.is_changing:
+            self._routes.setdefault(source, {})  # So `tick` looks again.
+            return
         targets = None
         if partition is not None and partition.group.is_leader:
             targets = partition.look(read_targets)

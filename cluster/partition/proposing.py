@@ -37,7 +37,8 @@ class Proposing:
     def is_needed(self) -> bool:
         """Whether `run` has something to do now."""
         if self._commands.scripted:
-            return self._rounds.may_begin or self._applying.disk_full
+            applying = self._applying
+            return applying.disk_full or (self._rounds.may_begin and not applying.has_long_work)
         if self.time_due or self._commands.are_queued:
             return True
         return self._reads.waiting > 0 and self._reads.need_entry

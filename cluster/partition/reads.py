@@ -2,14 +2,16 @@
 
 A read requests a read index, waits until it is confirmed and applied, and is then answered from the
 state. If it finds a key that has expired by the clock but not by the applied time, it waits for an
-entry that carries the current time, and runs again.
+entry that carries the current time, and runs again. So does a long one; see `long_reads.py`.
 """
 
 import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Protocol, cast
 
+from cluster.partition.long_reads import FirstTry, IsLongError, LongRead, LongReads
 from cluster.partition.pace import Pace
 from cluster.partition.transactions import MOVING
 from cluster.primitives.table import READS
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
     from cluster.partition.stamps import Stamps
     from cluster.partition.transactions import Transactions
     from cluster.raft.group import RaftGroup
+    from cluster.state.rests import Rests
     from cluster.state.store import ReadTransaction
     from cluster.util.clock import Clock
 
@@ -155,6 +158,8 @@ class PartitionReads:
         self._asked: dict[int, _Asked] = {}
         self._confirmed: list[_Confirmed] = []
         self._behind_clock: list[_Read] = []
+        self._first_try = FirstTry(clock)
+        self.long = LongReads(clock, self._run_long)
         self._token = 0
         self._calls: Counter[object] = Counter()
         """Number of waiting calls of each transaction."""
@@ -257,6 +262,25 @@ class PartitionReads:
         self._confirmed = rest + self._confirmed
         return bool(rest) or len(self._new) > new
 
+    def serve_long(self, *, may_begin: bool) -> None:
+        """Runs a slice of a long read. One that has begun does not need the applied state."""
+        read = self.long.advance(may_begin=may_begin)
+        if read is None:
+            return
+        if read.result is None:
+            self._behind_clock.append(_Read(read.code, read.args, read.waiter))
+            return
+        self.waiting -= 1
+        self.served += 1
+        read.waiter.on_result(read.result)
+
+    def _run_long(self, read: LongRead, rests: "Rests") -> None:
+        with self._replica.copy(rests) as txn, suppress(ClockBehindError):
+            now_ms = None if read.by_stamp else self._stamps.now_ms()
+            view = self._view(txn, self._replica.stamp_ms, now_ms)
+            view.rests = rests
+            read.result = self.query(view, read.code, read.args)
+
     def refuse_lost(self) -> None:
         """Refuses reads that were not confirmed before leadership ended; clients may retry them
         elsewhere."""
@@ -276,18 +300,29 @@ class PartitionReads:
         lost = [read for asked in self._asked.values() for read in asked.reads]
         lost += [read for each in self._confirmed for read in each.reads]
         lost += self._new + self._behind_clock
+        lost += [_Read(each.code, each.args, each.waiter) for each in self.long.take_all()]
         self._asked, self._confirmed, self._new, self._behind_clock = {}, [], [], []
         self._refuse(lost)
 
     def read_applied(self, code: int, args: Sequence[object], txn: "ReadTransaction") -> Result:
-        """Reads the applied state of this replica, however old it is. Raises CorruptState."""
-        return self.query(self._view(txn, self._replica.stamp_ms, None), code, args)
+        """Reads the applied state of this replica, however old it is. Raises CorruptState. A long
+        read has the result `()`, and is for `add_long`."""
+        self._first_try.until = None
+        try:
+            return self.query(self._view(txn, self._replica.stamp_ms, None), code, args)
+        except IsLongError:
+            return ()
+
+    def add_long(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
+        self.waiting += 1
+        self.long.add(LongRead(code, args, waiter, True))
 
     def _view(self, txn: "ReadTransaction", stamp_ms: int, now_ms: int | None) -> View:
         replica = self._replica
         due_ms = replica.timers_due_ms
         view = View(txn, stamp_ms, now_ms, due_ms, level=replica.level, recent=replica.recent)
         view.partition, view.partition_count = self._partition_id, replica.partition_count
+        view.rests = self._first_try.rests
         return view
 
     def query(self, view: View, code: int, args: Sequence[object]) -> Result:
@@ -336,11 +371,14 @@ class PartitionReads:
                         continue
                     try:
                         if read.call is None:
+                            self._first_try.until = None
                             result = self.query(view, read.code, read.args)
                         else:
                             result = self._transact(view, read)
                     except ClockBehindError:
                         self._behind_clock.append(read)
+                    except IsLongError:
+                        self.long.add(LongRead(read.code, read.args, read.waiter, each.by_stamp))
                     else:
                         self._end(read)
                         self.served += 1

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NoReturn, cast
 
@@ -13,6 +13,7 @@ from cluster.raft.configuration import Configuration, decode_configuration
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
+from cluster.state.rests import NO_RESTS, Rests
 from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.lmdb_errors import DISK_ERRORS
 from cluster.storage.lmdb_store import LmdbStore
@@ -20,7 +21,7 @@ from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND, LEVEL_KIN
 from cluster.util.failure import Failure
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Generator, Iterator, Sequence
     from contextlib import AbstractContextManager
     from types import TracebackType
 
@@ -39,6 +40,8 @@ logger = logging.getLogger("flo.partition")
 
 UNSTORED_BYTES_MAX = 8 << 20
 """Limit of applied changes kept in memory; a `StorePace` lowers it where storing them is slow."""
+LONG_STORE_BYTES = 10 << 20
+"""More changes, which only a large entry leaves, are stored with rests."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
 """After so many bytes of entries, what they left in the context becomes rows, which count."""
 _STEP_BYTES: Final = 128 << 10
@@ -140,7 +143,9 @@ class Replica:
         """Size of the changes that were stored since the last checkpoint began."""
         self._flushed_index = self._finished_index = machine.applied_index
         self._reading = ExitStack()
-        self._changes = Overlay(self._begin_read())
+        self.rests = machine.context.rests
+        """While `apply` or `store` rests, the state must not be read."""
+        self._changes = Overlay(self._begin_read(), self.rests)
         self._frozen: Iterator[str] | None = None
         self._freeze_at = 0
         self._freezing = ExitStack()
@@ -159,6 +164,10 @@ class Replica:
     def unstored_bytes(self) -> int:
         """Approximate memory taken by changes that are not stored yet."""
         return self._changes.nbytes
+
+    @property
+    def has_long_store(self) -> bool:
+        return self._changes.nbytes > LONG_STORE_BYTES
 
     @property
     def stamp_ms(self) -> int:
@@ -217,7 +226,7 @@ class Replica:
         return self._machine.context.sessions.recall(session, sequence, self.stamp_ms)
 
     def begin_round(
-        self, txn: ReadTransaction, stamp_ms: int, rest: Callable[[], bool] = _always
+        self, txn: ReadTransaction, stamp_ms: int, rest: Callable[[], None] | None = None
     ) -> Round:
         """A round of scripts above the applied state, which `view` has given as `txn`."""
         return Round(cast("Context", self._machine.context), txn, stamp_ms, rest)
@@ -322,14 +331,16 @@ class Replica:
             self._changes.write_late()  # They count for the pace, and the store can still be read.
         except Exception as error:
             self._fail_to_store(_reported(self._store, error))
-        pace, nbytes = self._pace, self.unstored_bytes
+        # Rests would count as the time of the store.
+        is_long, nbytes = self.has_long_store, self.unstored_bytes
+        pace, rests = (None, self.rests) if is_long else (self._pace, NO_RESTS)
         if pace is not None:
             pace.begin()
         # An open read transaction would keep LMDB from reusing free pages.
         self._reading.close()
         try:
             with self._store.write() as txn:
-                self._changes.write_to(CountedWrites(txn, self.progress))
+                self._changes.write_to(CountedWrites(txn, self.progress), rests)
         except StoreFull:
             self._changes.move_to(self._begin_read())
             self._usable = True
@@ -338,6 +349,8 @@ class Replica:
             self._fail_to_store(error)
         self.stored_index = self._machine.applied_index
         self.uncheckpointed_bytes += nbytes
+        if is_long:
+            self._changes.release(rests)
         self._changes.begin_anew(self._begin_read())
         if pace is not None:
             pace.stored(nbytes)
@@ -368,6 +381,13 @@ class Replica:
         assert self._usable, "this replica stopped at an error: open it again"
         self._finish(whole=whole)
         return _Viewing(self._store.read(), self._changes, self._machine.stamp_ms)
+
+    @contextmanager
+    def copy(self, rests: Rests) -> Generator[ReadTransaction]:
+        """The applied state, as `view(whole=False)`, for a block during which entries are applied
+        and stored."""
+        with self.view(whole=False):
+            yield self._changes.copy(rests)
 
     def digest(self) -> str:
         """A digest of the whole state: equal on replicas with the same applied index."""

@@ -29,6 +29,7 @@ from cluster.primitives.transaction.outcomes import Outcomes
 from cluster.state.checksum import corrupt
 from cluster.state.context import BaseContext
 from cluster.state.recent import MOVED
+from cluster.state.rests import NO_RESTS
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
@@ -178,7 +179,8 @@ class Context(BaseContext):
             self.is_indexing = zset_sweep.sweep(self.txn)
         self.graves.collect(self.txn, self.stamp_ms)
         if self.garbage.pending:
-            self.garbage.collect(self.txn, written + sum(map(rows_of, commands)))
+            rests = self.rests if self.redis_work else NO_RESTS
+            self.garbage.collect(self.txn, written + sum(map(rows_of, commands)), rests)
         self.outcomes.purge(self.txn, self.stamp_ms, len(commands))
         self.recent.last = self.revision
         if self.listening and self.recent.have_moved():

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.levels import FIRST
+from cluster.state.rests import NO_RESTS
 from cluster.state.timers import NEVER_MS
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ class View:
         "level",
         "partition",
         "partition_count",
+        "rests",
     )
 
     def __init__(
@@ -59,6 +61,8 @@ class View:
         self.level = level
         self.partition = 0
         self.partition_count = 1
+        self.rests = NO_RESTS
+        """Where a read that may be long counts its steps."""
         self._timers_due_ms = timers_due_ms
         self._stamp_ms = stamp_ms
         self._now_ms = stamp_ms if now_ms is None else now_ms

@@ -86,6 +86,7 @@ class Call(WaitingWaiter):
         "lost_at",
         "may_wait_elsewhere",
         "node_session",
+        "overtime_until",
         "partition",
         "place",
         "redirects",
@@ -123,6 +124,8 @@ class Call(WaitingWaiter):
         """Set if the session belongs to this node, because the client sent none. `session` is 0
         until it is open."""
         self.deadline = 0.0
+        self.overtime_until = 0.0
+        """The latest deadline that `Overtime` gives it; 0 until its first has passed."""
         self.alone_until = inf
         """From then on, it is refused if this node is cut off from the others."""
         self.bucket: Bucket | None = None

@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cluster.routing.calls import Call
 
 _BUCKET_S: Final = 0.05
@@ -59,13 +61,17 @@ class Deadlines:
             self._latest, self._latest_number = bucket, number
         bucket.add(call)
 
-    def expire(self, now: float) -> None:
-        """Ends the calls whose deadline has passed."""
+    def expire(self, now: float, later: Callable[[Call], float] | None = None) -> None:
+        """Ends the calls whose deadline has passed, unless `later` has a new one."""
         current = int(now / _BUCKET_S)
         for number in [each for each in self.buckets if each < current]:
             self._latest = None
             for call in self.buckets.pop(number).calls():
-                call.expire()
+                deadline = 0.0 if later is None else later(call)
+                if deadline > now and not call.finished:
+                    self.set(call, deadline)
+                else:
+                    call.expire()
 
     def calls(self) -> list[Call]:
         return [call for bucket in self.buckets.values() for call in bucket.calls()]

@@ -14,6 +14,7 @@ from cluster.routing.calls import Call, CallOwner, Outcome
 from cluster.routing.deadlines import Deadlines
 from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
 from cluster.routing.node_sessions import NodeSession, WaitSessions
+from cluster.routing.overtime import Overtime
 from cluster.routing.parked import Parked
 from cluster.routing.reach import Reach
 from cluster.state.commands import OPEN_SESSION
@@ -66,6 +67,8 @@ class Dispatcher(CallOwner):
         self._peer_calls_max = limits.peer_calls_max
         self._admission = admission
         self.timeout_s = request_timeout_ms / 1000
+        self._overtime = overtime = Overtime(partitions, forwarding.tell_working, self.timeout_s)
+        forwarding.on_working = lambda partition: overtime.hear(partition, clock.monotonic())
         self._request_turn = request_turn
         self.on_tick: list[Callable[[float], None]] = []
         self._hints: dict[int, NodeId] = dict.fromkeys(replicas, 0)
@@ -195,7 +198,8 @@ class Dispatcher(CallOwner):
         now = self.clock.monotonic()
         for listener in self.on_tick:
             listener(now)
-        self._deadlines.expire(now)
+        self._overtime.tick(now)
+        self._deadlines.expire(now, self._overtime.deadline_of)
         self._follow_routes(now)
         for partition in sorted(self._parked.calls):
             self._unpark(partition, _RETRIES_PER_TICK)

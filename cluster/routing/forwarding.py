@@ -28,6 +28,7 @@ from cluster.routing.messages import (
     UNKNOWN,
     WAIT,
     WAIT_AGAIN,
+    WORKING,
     WRITE,
 )
 from cluster.routing.routes import Routes
@@ -91,6 +92,8 @@ class Forwarding:
         """Blocking calls of other nodes at this node's replicas, by their id on the link."""
         self.wait_here: _WaitHere
         """Creates a blocking call for another node; set by the dispatcher."""
+        self.on_working: Callable[[int], None] | None = None
+        """Called with a partition whose leader is at long work; set by the dispatcher."""
         self.node_calls: dict[int, _NodeCall] = {}
         """By code, what this node runs itself for another one; see `cluster.backup.node_calls`."""
         self.losses: dict[NodeId, int] = {}
@@ -130,6 +133,10 @@ class Forwarding:
         call.forwarded_to, call.forwarded_as = node, call_id
         call.relayed_to = relayed_to
         return True
+
+    def tell_working(self, partition: int) -> None:
+        for node in self.routes.tokens:
+            self._send(node, [FORWARD_REPLY, partition, 0, WORKING, 0])
 
     def calls_to(self, node: NodeId) -> int:
         """Unanswered calls that were forwarded to `node`, without blocking ones."""
@@ -287,6 +294,8 @@ class Forwarding:
                 self.transit.pass_reply(node, call_id, kind, content)
             elif kind == ROUTES:
                 self.routes.hear(node, content)
+            elif kind == WORKING and type(message[1]) is int and self.on_working is not None:
+                self.on_working(message[1])
             return
         if kind == ARGUMENTS:
             waiting = self._out_waits.get(node, {}).get(call_id)

@@ -6,6 +6,7 @@
     [RELAY, target node, a FORWARD message]                     from the origin to a relay
     [RELAYED, origin's token, origin's call id, a FORWARD message]  from there to the target
     [FORWARD_REPLY, 0, 0, ROUTES, [token, [node, ...]]]         see `routes.py`
+    [FORWARD_REPLY, partition, 0, WORKING, 0]                   see `overtime.py`
 
 A node's own calls have positive ids, and those that it relays have negative ones. ROUTES is a reply
 to no call, which releases up to 0.12.0 drop without a word. They never send it, and so they get
@@ -41,6 +42,8 @@ UNKNOWN: Final = 2
 ARGUMENTS: Final = 3
 """No answer yet: it has the call's resolved arguments."""
 ROUTES: Final = 4
+WORKING: Final = 5
+"""A reply to no call as well, which releases up to 0.16.0 drop."""
 
 Send: TypeAlias = Callable[[NodeId, list[object]], bool]
 """Sends a message soon; false if the node is not connected."""

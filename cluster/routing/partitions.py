@@ -79,6 +79,9 @@ class LocalPartition(Protocol):
     def serves(self) -> bool: ...
 
     @property
+    def leads_long_work(self) -> bool: ...
+
+    @property
     def disk_full(self) -> bool: ...
 
     @property

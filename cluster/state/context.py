@@ -8,6 +8,7 @@ from cluster.levels import FIRST
 from cluster.state.freeze import Freeze
 from cluster.state.garbage import Garbage
 from cluster.state.recent import RecentChanges
+from cluster.state.rests import Rests
 from cluster.state.sessions import Sessions
 from cluster.state.timers import Timers
 
@@ -38,6 +39,7 @@ class BaseContext:
         "level",
         "listening",
         "recent",
+        "rests",
         "revision",
         "sessions",
         "stamp_ms",
@@ -60,6 +62,8 @@ class BaseContext:
         self.last_id = 0
         self.recent = RecentChanges()
         """The latest changes of keys. They are not part of the state either."""
+        self.rests = Rests()
+        """Where long commands count their steps."""
         self.touched: dict[bytes, int] = {}
         self.listening = False
         """Whether calls are blocked. If not, topics that only wake reads need not be noted, since

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias
 
 from cluster.state.checksum import seal, unseal
+from cluster.state.rests import NO_RESTS, Rests
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ class Garbage:
         txn.put(Table.GARBAGE, key, seal(key, last))
         self._any = True
 
-    def collect(self, txn: WriteTransaction, work: int = 0) -> None:
+    def collect(self, txn: WriteTransaction, work: int = 0, rests: Rests = NO_RESTS) -> None:
         """Deletes garbage, including rows of the GARBAGE table, in an entry whose commands touched
         about `work` rows."""
         room = ROWS_PER_ENTRY + ROWS_PER_ROW * work
@@ -67,6 +68,7 @@ class Garbage:
             table = Table(heap[0][0])
             rows = self._first_rows(txn, heap[0], last, room)
             for key, row in rows:
+                rests.step()
                 txn.delete(table, key)
                 if table in self._also:
                     self._also[table](txn, key, row)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.state.checksum import seal
 from cluster.state.packing import pack
+from cluster.state.rests import NO_RESTS, PART, Rests, sort_resting
 from cluster.state.store import KEY_BYTES_MAX, Table, WriteTransaction
 
 if TYPE_CHECKING:
@@ -23,6 +24,10 @@ _ROW_BYTES: Final = 160
 
 _UNSCANNED_MAX: Final = 16_384
 """After so many changes without a scan, sorting anew is cheaper than keeping the order."""
+
+MANY_ROWS = 16 * PART
+"""More changes of a table are sorted with rests."""
+_WRITTEN_ROWS: Final = 256
 
 _DRAFTED: Final = bytes(768)
 """Stands in for the value of a draft, and has about its size in memory."""
@@ -84,16 +89,18 @@ class _Changes:
         """From `gap_start` on, there is no unchanged row below before this one; None: none at all.
         So a scan of rows that come and go in memory does not ask the store each time."""
 
-    def sorted_keys(self) -> list[bytes]:
+    def sorted_keys(self, rests: Rests) -> list[bytes]:
         self.unscanned = 0
         keys = self.keys
         if keys is None:
-            keys = self.keys = self.list_keys()
+            keys = self.keys = self.list_keys(rests)
         return keys
 
-    def list_keys(self) -> list[bytes]:
+    def list_keys(self, rests: Rests) -> list[bytes]:
         keys = [key for key, value in self.old.items() if value is not None]
         keys.extend(self.new)
+        if len(keys) > MANY_ROWS:
+            return sort_resting(keys, rests)
         keys.sort()
         return keys
 
@@ -126,7 +133,8 @@ class _Changes:
 
     def _keys_to_update(self) -> list[bytes] | None:
         if self.keys is not None:
-            self.unscanned += 1
+            # Each change moves half of the list, which counts once that is long.
+            self.unscanned += 1 + (len(self.keys) >> 16)
             if self.unscanned > _UNSCANNED_MAX:
                 self.keys = None
         return self.keys
@@ -138,9 +146,10 @@ class Overlay(WriteTransaction):
     `below` must not change meanwhile, since the changes are only valid for that state.
     """
 
-    __slots__ = ("_below", "_tables", "nbytes")
+    __slots__ = ("_below", "_rests", "_tables", "nbytes")
 
-    def __init__(self, below: ReadTransaction) -> None:
+    def __init__(self, below: ReadTransaction, rests: Rests = NO_RESTS) -> None:
+        self._rests = rests
         self.begin_anew(below)
 
     def begin_anew(self, below: ReadTransaction) -> None:
@@ -150,9 +159,9 @@ class Overlay(WriteTransaction):
         """Approximate memory taken by the changes."""
         self._tables: list[_Changes | None] = [None] * len(_TABLES)
 
-    def copy(self) -> ReadTransaction:
+    def copy(self, rests: Rests = NO_RESTS) -> ReadTransaction:
         """The same content, which later changes of this one do not reach."""
-        copy = Overlay(self._below)
+        copy = Overlay(self._below, rests)
         for number, changes in enumerate(self._tables):
             if changes is not None:
                 self._write_late(changes)
@@ -181,7 +190,7 @@ class Overlay(WriteTransaction):
         if changes is None:
             return self._below.scan(table, start)
         self._write_late(changes)
-        keys = changes.sorted_keys()
+        keys = changes.sorted_keys(self._rests)
         at = 0 if not keys or start <= keys[0] else _bisect_left(keys, start)
         return self._forwards(table, changes, start, keys, at)
 
@@ -190,7 +199,7 @@ class Overlay(WriteTransaction):
         if changes is None:
             return self._below.scan_back(table, start)
         self._write_late(changes)
-        return self._backwards(table, changes, start, changes.sorted_keys())
+        return self._backwards(table, changes, start, changes.sorted_keys(self._rests))
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
         assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"
@@ -291,7 +300,7 @@ class Overlay(WriteTransaction):
             changes.old[key] = None
             self.nbytes += len(key) + _ROW_BYTES
 
-    def write_to(self, txn: WriteTransaction) -> None:
+    def write_to(self, txn: WriteTransaction, rests: Rests = NO_RESTS) -> None:
         """Applies the changes to `txn`. Raises `StoreFull`."""
         for number, changes in enumerate(self._tables):
             if changes is None:
@@ -300,10 +309,25 @@ class Overlay(WriteTransaction):
             self._write_late(changes)
             for key, value in changes.old.items():
                 if value is None:
+                    rests.step()
                     txn.delete(table, key)
-            keys = changes.keys or changes.list_keys()
-            if keys:
-                txn.put_all(table, zip(keys, changes.values_of(keys), strict=True))
+            keys = changes.keys or changes.list_keys(rests)
+            for at in range(0, len(keys), _WRITTEN_ROWS):
+                some = keys[at : at + _WRITTEN_ROWS]
+                txn.put_all(table, zip(some, changes.values_of(some), strict=True))
+                rests.step(len(some))
+
+    def release(self, rests: Rests) -> None:
+        """Frees many changes step by step; `begin_anew` must follow."""
+        for changes in self._tables:
+            if changes is not None:
+                changes.keys = None
+                while changes.new:
+                    changes.new.popitem()
+                    rests.step()
+                while changes.old:
+                    changes.old.popitem()
+                    rests.step()
 
     def move_to(self, below: ReadTransaction) -> None:
         """Reads from another transaction, which must show the same state."""
@@ -385,6 +409,8 @@ class Overlay(WriteTransaction):
                     yield row
                     continue
                 run.append(key)
+                if len(run) > PART:
+                    self._rests.step()
                 if key in skips:
                     at = skips[key]
                     break

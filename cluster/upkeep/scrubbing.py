@@ -63,7 +63,9 @@ class Scrubbing:
         peers = partition.group.members.peers
         if not all(self._works(node, partition.partition_id) for node in peers):
             return True
-        return partition.look(partial(self._check, partition.replica.backing, until)) is True
+        return (
+            partition.look_roughly(partial(self._check, partition.replica.backing, until)) is True
+        )
 
     def _check(self, store: Store, until: float, _applied: ReadTransaction) -> bool:
         with store.read() as txn:

@@ -11,19 +11,14 @@ from bench.harness.local_cluster import LocalCluster
 from tests.resp.connection import Connection, words
 
 TOO_LONG = b"ERR script ran too long"
-LONG = (
-    b"for i = 1, 99 do redis.call('sadd', 's', i) end "
-    b"while true do redis.call('sintercard', 1, 's') end"
-)
+LONG = b"for i = 1, 5000 do redis.call('sadd', 's', i) end while true do end"
 EXCESSES = {
     "while true do pcall(function() while true do end end) end": TOO_LONG,
     "local s = 'x' while true do s = s .. s end": TOO_LONG,
     "local function f() pcall(f) f() end f()": TOO_LONG,
     "return ('a'):rep(200):find('.-.-.-.-b')": TOO_LONG,
-    "while true do redis.call('get', 'a') end": TOO_LONG,
     "local t = {} t[1] = t return t": TOO_LONG,
-    "for i = 1, 9 do redis.pcall('set', i, ('x'):rep(2 ^ 19)) end": b"ERR script too large",
-    "return ('x'):rep(3 * 2 ^ 20)": b"ERR script too large",
+    "for i = 1, 99 do redis.pcall('set', i, ('x'):rep(2 ^ 19)) end": b"ERR script too large",
     "redis.pcall('zrandmember', 'z', -2000001)": b"ERR too many elements",
 }
 

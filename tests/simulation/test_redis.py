@@ -12,6 +12,7 @@ from tests.simulation.kit import run
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
 from tests.simulation.shrink import failure_of
 from tests.support.builds import interpreted_only
+from tests.support.resting import rest_everywhere
 
 FIXED_SEEDS = 5
 ABLATION_SEEDS = 100
@@ -52,10 +53,9 @@ def test_fresh_or_named_seed(size: int, fresh_or_named_seed: int) -> None:
 @pytest.mark.parametrize(
     "seed", [0, 1, *[pytest.param(n, marks=pytest.mark.long) for n in range(2, 40)]]
 )
-def test_rounds_that_take_many_turns(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each script rests at each command, so faults meet it halfway."""
-    monkeypatch.setattr("cluster.partition.rounds.SLICE_S", -1)
-    monkeypatch.setattr("cluster.primitives.redis.stopwatch.SAMPLE_S", 0)
+def test_work_that_takes_many_turns(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Scripts, entries, reads and stores rest all the time, so faults meet them halfway."""
+    rest_everywhere(monkeypatch, steps=(2, 9)[seed % 2], store_bytes=6000)
     simulation = run(plan_of(seed, 3, has_redis=True))
     assert simulation.crowd.redis.evidence["EVAL"]
 

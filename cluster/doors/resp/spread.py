@@ -115,16 +115,17 @@ def _scan(client: Client, words: Words) -> Steps[bytes]:
 
 def _keys(client: Client, words: Words) -> Steps[bytes]:
     pages = _Pages(client.space, (b"MATCH", words[1], *_LARGE_PAGES))
-    keys: list[bytes] = []
-    nbytes = 0
+    parts: list[bytes] = []
+    count = nbytes = 0
     while pages.place is not None:
         page = yield from pages.read()
-        keys += page
+        parts.append(b"".join([bulk(key) for key in page]))
+        count += len(page)
         nbytes += sum(len(key) for key in page)
         LARGE.check_reply(nbytes)
-        if len(keys) > LARGE.elements:
+        if count > LARGE.elements:
             raise CommandError(f"ERR too many elements: more than {LARGE.elements} keys; use SCAN")
-    return bulks(keys)
+    return b"".join([b"*%d\r\n" % count, *parts])
 
 
 def _dbsize(client: Client, _words: Words) -> Steps[bytes]:

@@ -86,7 +86,7 @@ class Duties:
             return True
         index, known = partition.replica.applied_index, self._suspected.get(number)
         if known is None or (known[0] != index and self._has_turn(number)):
-            found = partition.look(_finds_suspect)
+            found = partition.look_roughly(_finds_suspect)
             if found is None:
                 return True
             known = self._suspected[number] = index, found

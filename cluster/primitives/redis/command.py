@@ -20,6 +20,7 @@ Words: TypeAlias = tuple[bytes, ...]
 """The name of a command, and its arguments."""
 
 KEY_BYTES_MAX: Final = 4085
+_MANY_KEYS: Final = 64
 _SURELY_SHORT: Final = min(KEY_BYTES_MAX, KEY_WITH_NAMESPACE_BYTES_MAX)
 _ANY_NUMBER: Final = 1 << 30
 
@@ -173,11 +174,18 @@ class Command:
         keys = self.keys_in(words)
         if len(keys) > limits.elements:
             return limits.too_many
+        if is_tagged and len(keys) > _MANY_KEYS and _are_plain(keys, namespace):
+            return None
         for key in keys:
             mistake = mistake_in_key(key, namespace, is_tagged)
             if mistake is not None:
                 return mistake
         return None
+
+
+def _are_plain(keys: Words, namespace: bytes) -> bool:
+    """Much faster than a look at each."""
+    return max(map(len, keys)) + len(namespace) <= _SURELY_SHORT and 0 not in b"".join(keys)
 
 
 def mistake_in_key(key: bytes, namespace: bytes, is_tagged: bool) -> str | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from itertools import count
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from cluster.levels import FIRST, LARGE_REDIS
 from cluster.primitives.kv import commands as kv
@@ -18,13 +18,19 @@ from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchError
 from cluster.primitives.redis.topics import count_of, note_growth
 from cluster.primitives.view import ClockBehindError
+from cluster.state.rests import NO_RESTS, PART, Rests
 from flo.wire.messages.redis import ATOMIC, RESP3, TAG, TAGGED
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
     from cluster.primitives.context import Context
     from cluster.primitives.kv.keyspace import Record
     from cluster.primitives.redis.scripting import Scripting
+    from cluster.primitives.view import View
     from cluster.state.store import ReadTransaction
+
+_T = TypeVar("_T")
 
 _PATTERN_COST: Final = 2048
 """Compiling takes for each byte of a pattern as long as reading so many."""
@@ -62,6 +68,7 @@ class Database:
         "now_ms",
         "prefix",
         "resp3",
+        "rests",
         "revision",
         "scripting",
         "txn",
@@ -82,6 +89,7 @@ class Database:
         self.level = FIRST
         """Of the partition."""
         self.limits = SMALL
+        self.rests = NO_RESTS
         self.revision = 0
         """Of the partition, in a read."""
         self.value_bytes_max = 0
@@ -117,11 +125,16 @@ class Database:
         if level >= LARGE_REDIS:
             self.limits = LARGE
 
+    def read_in(self, view: View) -> None:
+        self.set_level(view.level)
+        self.rests = view.rests
+
     def write_in(self, context: Context, value_bytes_max: int, packed: bytes = b"") -> None:
         """`packed` has all the commands that will run, if they are known."""
         self.words_fit = 0 < len(packed) <= value_bytes_max
         self.context = context
         self.set_level(context.level)
+        self.rests = context.rests
         self.txn = context.txn
         self.may_be_flushed = context.is_sweeping
         self.value_bytes_max = value_bytes_max
@@ -131,6 +144,8 @@ class Database:
         assert self.context is not None, "a read changes nothing"
         self._has_written = True
         self.changes += 1
+        if not self.changes & 63:
+            self.rests.step(64)
         return self.context
 
     # --- limits ---
@@ -138,7 +153,10 @@ class Database:
     def spend(self, elements: int, nbytes: int) -> None:
         self.elements += elements
         self.nbytes += nbytes
-        limits = self.limits
+        limits, rests = self.limits, self.rests
+        rests.left -= 1 + (nbytes >> 12)
+        if rests.left < 0:
+            rests.offer()
         if self.elements <= limits.elements and self.nbytes <= limits.read_bytes:
             return
         if self.is_atomic or not self._has_written:
@@ -146,7 +164,12 @@ class Database:
             raise TooMuchError(limits.too_many if is_many else limits.too_many_bytes)
 
     def step(self, count: int = 1) -> None:
-        """Notes steps of a loop that no limit counts."""
+        """Notes steps of a loop that no limit counts. Like `spend`, it may rest."""
+        self.rests.step(count)
+
+    def each(self, items: Sequence[_T]) -> Iterable[_T]:
+        """The items, for a loop that is to take a `step` with each."""
+        return items if len(items) <= PART else _stepping(items, self.rests)
 
     def check_reply(self, nbytes: int) -> None:
         self.limits.check_reply(nbytes)
@@ -323,6 +346,12 @@ class Database:
             return Dice(b"%d effect %d" % (self.now_ms, self.draw))
         number = next(_READS_WITH_DICE) if self.context is None else self.context.new_id()
         return Dice(b"%d %d" % (self.now_ms, number))
+
+
+def _stepping(items: Sequence[_T], rests: Rests) -> Iterator[_T]:
+    for item in items:
+        rests.step()
+        yield item
 
 
 def prefix_of(namespace: bytes, flags: int) -> bytes:

@@ -5,12 +5,14 @@ from __future__ import annotations
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv.kept import HASH
 from cluster.primitives.redis.field_rows import Fields, split
 from cluster.primitives.redis.listing import ScanOptions, to_cursor
 from cluster.primitives.redis.numbers import INT_MAX, to_int
 from cluster.primitives.redis.paging import is_small, page, start_of
 from cluster.primitives.redis.replies import EMPTY_ARRAY, CommandError, array, bulk
+from cluster.state.rests import PART
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
@@ -27,8 +29,35 @@ field after a random digest would be unfair, as the gaps between digests differ.
 
 def checked_bulks(db: Database, values: list[bytes]) -> list[bytes]:
     """Encodes them, unless they are too long for one reply."""
-    db.check_reply(sum([len(value) for value in values]) + _BULK_BYTES * len(values))
-    return [bulk(value) for value in values]
+    db.check_reply(sum(map(len, values)) + _BULK_BYTES * len(values))
+    items: list[bytes] = []
+    for at in range(0, len(values), PART):
+        items += [bulk(value) for value in values[at : at + PART]]
+        db.step(len(items) - at)
+    return items
+
+
+def whole(fields: Fields, head: bytes, *, names: bool, values: bool) -> bytes:
+    """A reply with all fields, all values or both. It keeps no object for each of them."""
+    db, parts = fields.db, [head]
+    db.spend(fields.count, 0)
+    items: list[bytes] = []
+    nbytes = 0
+    for _, row in fields.by_digest(b""):
+        field, value = split(row)
+        if names:
+            items.append(bulk(field))
+            nbytes += len(field) + _BULK_BYTES
+        if values:
+            items.append(bulk(value))
+            nbytes += len(value) + _BULK_BYTES
+        if len(items) >= PART:
+            parts.append(b"".join(items))
+            items.clear()
+        if db.level >= LARGE_REDIS:  # Lower levels count all rows as work.
+            db.check_reply(nbytes)
+    db.check_reply(nbytes)
+    return b"".join(parts + items)
 
 
 def flat(items: list[tuple[bytes, bytes]]) -> list[bytes]:
@@ -71,10 +100,11 @@ def draw(fields: Fields, count: int) -> list[tuple[bytes, bytes]]:
     size = min(fields.count, wanted + _SPARE * min(wanted, _RUNS), fields.db.limits.elements)
     fields.db.spend(max(wanted, size), 0)
     dice = fields.db.dice()
-    pool = [split(row) for row in _sample(fields, size, min(wanted, _RUNS), dice)]
+    db = fields.db
+    pool = [split(row) for row in db.each(_sample(fields, size, min(wanted, _RUNS), dice))]
     if count < 0:
-        return [pool[int(dice.random() * size)] for _ in range(wanted)]
-    for at in range(wanted):
+        return [pool[int(dice.random() * size)] for _ in db.each(range(wanted))]
+    for at in db.each(range(wanted)):
         other = at + int(dice.random() * (size - at))
         pool[at], pool[other] = pool[other], pool[at]
     return pool[:wanted]

@@ -87,7 +87,7 @@ class Fields(Collection):
     def replace(self, values: dict[bytes, bytes]) -> None:
         """Saves this new collection, with fields that were read before, in place of its key."""
         self.count = len(values)
-        self.nbytes = sum([len(field) + len(value) for field, value in values.items()])
+        self.nbytes = sum(map(len, values)) + sum(map(len, values.values()))
         self.db.spend(0, WRITE_COST * self.nbytes)
         self.db.delete(self.key)
         for field, value in values.items():

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import SCRIPTS
 from cluster.primitives.kv.kept import HASH
 from cluster.primitives.redis.command import Command
-from cluster.primitives.redis.field_reads import checked_bulks, draw, flat, scan, to_count
+from cluster.primitives.redis.field_reads import checked_bulks, draw, flat, scan, to_count, whole
 from cluster.primitives.redis.field_rows import open_hash
 from cluster.primitives.redis.numbers import (
     DIGIT_COST,
@@ -128,16 +128,18 @@ def _hlen(db: Database, words: Words) -> bytes:
 def _hgetall(db: Database, words: Words) -> bytes:
     fields = open_hash(db, words[1])
     db.check_reply(fields.nbytes)
-    items = checked_bulks(db, flat(fields.items()))
-    return b"%%%d\r\n" % fields.count + b"".join(items) if db.resp3 else array(items)
+    head = b"%%%d\r\n" % fields.count if db.resp3 else b"*%d\r\n" % (2 * fields.count)
+    return whole(fields, head, names=True, values=True)
 
 
 def _hkeys(db: Database, words: Words) -> bytes:
-    return array(checked_bulks(db, [field for field, _ in open_hash(db, words[1]).items()]))
+    fields = open_hash(db, words[1])
+    return whole(fields, b"*%d\r\n" % fields.count, names=True, values=False)
 
 
 def _hvals(db: Database, words: Words) -> bytes:
-    return array(checked_bulks(db, [value for _, value in open_hash(db, words[1]).items()]))
+    fields = open_hash(db, words[1])
+    return whole(fields, b"*%d\r\n" % fields.count, names=False, values=True)
 
 
 def _hscan(db: Database, words: Words) -> bytes:

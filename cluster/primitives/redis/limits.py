@@ -5,7 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from cluster.primitives.redis.replies import TooMuchError
-from flo.wire.messages.redis import LARGE_PACKED_BYTES_MAX, LARGE_REPLY_BYTES_MAX
+from flo.wire.messages.redis import (
+    COMMANDS_MAX,
+    LARGE_COMMANDS_MAX,
+    LARGE_PACKED_BYTES_MAX,
+    LARGE_REPLY_BYTES_MAX,
+)
 
 WRITE_COST: Final = 8
 """A written byte counts as so many bytes read."""
@@ -13,6 +18,7 @@ WRITE_COST: Final = 8
 
 class Limits:
     __slots__ = (
+        "commands",
         "effects",
         "effects_bytes",
         "elements",
@@ -23,8 +29,16 @@ class Limits:
     )
 
     def __init__(
-        self, *, elements: int, read_bytes: int, reply_bytes: int, effects: int, effects_bytes: int
+        self,
+        *,
+        commands: int,
+        elements: int,
+        read_bytes: int,
+        reply_bytes: int,
+        effects: int,
+        effects_bytes: int,
     ) -> None:
+        self.commands = commands
         self.elements = elements
         self.read_bytes = read_bytes
         self.reply_bytes = reply_bytes
@@ -46,6 +60,7 @@ class Limits:
 
 
 SMALL: Final = Limits(
+    commands=COMMANDS_MAX,
     elements=100_000,
     read_bytes=256 << 20,
     reply_bytes=8 << 20,
@@ -54,6 +69,7 @@ SMALL: Final = Limits(
 )
 """Below the level `LARGE_REDIS`."""
 LARGE: Final = Limits(
+    commands=LARGE_COMMANDS_MAX,
     elements=2_000_000,
     read_bytes=1 << 30,
     reply_bytes=LARGE_REPLY_BYTES_MAX,

@@ -101,11 +101,15 @@ def _page(db: Database, words: Words) -> bytes:
 def _scan(db: Database, words: Words) -> bytes:
     """In a transaction: only a node can keep a cursor, so this page has all keys."""
     to_cursor(words[1])
-    return array([bulk(b"0"), bulks(_find(db, ScanOptions(words[2:], has_type=True), None)[0])])
+    return array([bulk(b"0"), _all(db, ScanOptions(words[2:], has_type=True))])
 
 
 def _keys(db: Database, words: Words) -> bytes:
-    return bulks(_find(db, ScanOptions((b"MATCH", words[1]), has_type=False), None)[0])
+    return _all(db, ScanOptions((b"MATCH", words[1]), has_type=False))
+
+
+def _all(db: Database, options: ScanOptions) -> bytes:
+    return array([bulk(key) for key in db.each(_find(db, options, None)[0])])
 
 
 def _counts_in(db: Database) -> tuple[int, int]:

@@ -13,12 +13,13 @@ from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.replies import TooMuchError
 from cluster.primitives.redis.rounds import EFFECTS, apply_effects
 from cluster.primitives.redis.script_calls import ScriptCalls
-from cluster.primitives.redis.stopwatch import READ_SECONDS_MAX, Stopwatch
+from cluster.primitives.redis.stopwatch import SECONDS, Stopwatch
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.transaction.commands import keep_history
 from cluster.state.commands import REPLIES
 from cluster.state.fields import NAME, U64, VALUE, ListOf, Number
 from cluster.state.overlay import Overlay
+from cluster.state.rests import Rests
 from flo.wire.messages.redis import (
     ATOMIC,
     COMMANDS_MAX,
@@ -49,18 +50,18 @@ if TYPE_CHECKING:
 
 
 def _read(view: View, args: Sequence[object]) -> ReadResult:
-    commands, flags = running.decode(cast(bytes, args[2])), cast(int, args[1])
+    commands, flags = running.decode(cast(bytes, args[2]), rests=view.rests), cast(int, args[1])
     if commands is None:
         return running.MALFORMED
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
-    db.set_level(view.level)
+    db.read_in(view)
     db.revision = view.recent.last
     if db.is_tagged and len(commands) > 1:
         db.may_be_flushed = flushed_at(view.txn, db.prefix) >= 0
     if flags & SCRIPTED:
-        db.scripting = ScriptCalls(
-            Stopwatch(READ_SECONDS_MAX), view.partition, view.partition_count
-        )
+        watch = Stopwatch(SECONDS, view.rests.offer)
+        db.rests = Rests(watch.rest)
+        db.scripting = ScriptCalls(watch, db.limits, view.partition, view.partition_count)
     if not db.is_atomic:
         return running.run_pipeline(db, commands)
     try:
@@ -73,11 +74,11 @@ def _write(context: Context, command: WriteCommand) -> Result:
     _, _, _, _, namespace, flags, packed, watched, value_bytes_max = command
     if context.redis_work >= running.ENTRY_WORK_MAX:
         return running.NOT_YET
-    commands = running.decode(packed)
-    if commands is None:
-        return running.MALFORMED
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
     db.write_in(context, value_bytes_max, packed)
+    commands = running.decode(packed, db.limits.commands, db.rests)
+    if commands is None:
+        return running.MALFORMED
     if not running.is_here(db, commands, context):
         return running.ELSEWHERE
     if not db.is_atomic:
@@ -97,15 +98,17 @@ def _transaction(
 ) -> Result:
     """Runs on an overlay, which `TooMuchError` leaves behind."""
     for key, version in watched:
+        db.step()
         if db.has_changed(key, version):
             return running.CHANGED
     below = context.txn
-    db.txn = overlay = Overlay(below)
+    db.txn = overlay = Overlay(below, db.rests)
     with context.as_one(overlay):
         replies = running.run_all(db, commands)
         for full in context.changed:
+            db.step(2)
             keep_history(context, full, keyspace.get(below, full))
-    overlay.write_to(below)
+    overlay.write_to(below, db.rests)
     return 0, REPLIES, replies
 
 

@@ -14,8 +14,8 @@ from cluster.primitives.redis import running
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.replies import TooMuchError, error
 from cluster.primitives.redis.running import ENTRY_WORK_MAX, PIPELINE_BYTES_MAX, PIPELINE_WORK_MAX
-from cluster.primitives.redis.script_calls import EFFECTS_BYTES_MAX, ScriptCalls, draw_of
-from cluster.primitives.redis.stopwatch import WRITE_SECONDS_MAX, Stopwatch
+from cluster.primitives.redis.script_calls import ScriptCalls, draw_of
+from cluster.primitives.redis.stopwatch import SECONDS, Stopwatch
 from cluster.state.commands import REPLIES
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack, unpack
@@ -36,9 +36,6 @@ EffectsCommand: TypeAlias = tuple[int, int, int, int, bytes, int, int, bytes, by
 the earlier commands of the round that have effects."""
 
 EFFECTS: Final = 0xF066
-_REPLY_TOO_LONG: Final = (
-    f"ERR the reply has more than {EFFECTS_BYTES_MAX >> 20} MiB: send this apart from scripts"
-)
 
 
 def apply_effects(context: Context, command: EffectsCommand) -> Result:
@@ -46,12 +43,13 @@ def apply_effects(context: Context, command: EffectsCommand) -> Result:
     if place != context.effects_run:
         # The session has held an earlier one back, as a repetition. This one has seen its effects.
         return running.NOT_YET
-    commands = running.decode(packed) if packed else None
+    db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
+    db.write_in(context, value_bytes_max, packed)
+    commands = running.decode(packed, db.limits.effects, db.rests) if packed else None
     if commands is not None:
         context.effects_run += 1
-        db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
-        db.write_in(context, value_bytes_max, packed)
         for number, words in enumerate(commands):
+            db.step(2)
             db.draw = draw_of(place, number)
             running.run(db, words)
             context.redis_work += 1 + db.take_work()
@@ -67,13 +65,14 @@ class Round:
         applied: Context,
         txn: ReadTransaction,
         stamp_ms: int,
-        rest: Callable[[], bool],
+        rest: Callable[[], None] | None,
     ) -> None:
-        self._watch = Stopwatch(WRITE_SECONDS_MAX, rest)
+        self._watch = Stopwatch(SECONDS, rest)
         self._partition = applied.posts.partition
         self._partition_count = applied.posts.partition_count
         self._context = context = Context(self._partition, self._partition_count)
-        context.txn = Overlay(txn)
+        context.rests.rest = self._watch.rest
+        context.txn = Overlay(txn, context.rests)
         context.stamp_ms = max(stamp_ms, applied.stamp_ms)
         context.level = applied.level
         context.revision = applied.revision
@@ -95,9 +94,12 @@ class Round:
         context.revision += 1
         db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
         db.write_in(context, value_bytes_max)
-        calls = ScriptCalls(self._watch, self._partition, self._partition_count, self._place)
+        calls = ScriptCalls(
+            self._watch, db.limits, self._partition, self._partition_count, self._place
+        )
         db.scripting = calls
-        result = pack(self._run(db, calls, running.decode(packed), watched))
+        commands = running.decode(packed, db.limits.commands, db.rests)
+        result = pack(self._run(db, calls, commands, watched))
         effects = pack(calls.effects) if calls.effects else b""
         place = self._place
         if effects:
@@ -118,6 +120,7 @@ class Round:
             return 0, REPLIES, self._pipeline(db, calls, commands)
         try:
             for key, version in watched:
+                db.step()
                 if db.has_changed(key, version):
                     return running.CHANGED
             replies = running.run_all(db, commands)
@@ -134,12 +137,14 @@ class Round:
         """Runs the first commands, at least one."""
         replies: list[bytes] = []
         work = nbytes = 0
+        most = db.limits.effects_bytes
         for words in commands:
             effects = len(calls.effects)
             reply = running.run(db, words)
-            if calls.nbytes + nbytes + len(reply) > EFFECTS_BYTES_MAX:
+            if calls.nbytes + nbytes + len(reply) > most:
                 del calls.effects[effects:]
-                reply, calls.is_spoiled = error(_REPLY_TOO_LONG), True
+                text = f"ERR the reply has more than {most >> 20} MiB: send this apart from scripts"
+                reply, calls.is_spoiled = error(text), True
             replies.append(reply)
             work += 1 + db.take_work()
             nbytes += len(reply)

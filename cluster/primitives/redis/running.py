@@ -11,7 +11,8 @@ from cluster.primitives.redis.replies import CommandError, TooMuchError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.state.commands import REPLIES
 from cluster.state.packing import unpack
-from flo.wire.messages.redis import COMMANDS_MAX, DATABASES, TAG
+from cluster.state.rests import NO_RESTS, Rests
+from flo.wire.messages.redis import DATABASES, LARGE_COMMANDS_MAX, TAG
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason
 
@@ -67,6 +68,7 @@ def run_all(db: Database, commands: tuple[Words, ...]) -> tuple[bytes, ...]:
         replies.append(run(db, words))
         nbytes += len(replies[-1])
         db.check_reply(nbytes)
+        db.step(2)
     return tuple(replies)
 
 
@@ -107,6 +109,8 @@ def run_row(db: Database, row: Command, words: Words) -> bytes:
         if not db.words_fit:
             for at in range(2, len(words)):
                 db.check_value(len(words[at]))
+                if not at & 4095:
+                    db.step(4096)
         if scripting is not None and not row.is_script:
             return scripting.record(db, row, words)
     if scripting is None and row.is_script:
@@ -121,17 +125,22 @@ def undone(excess: TooMuchError) -> Result:
     return int(Reason.TXN_TOO_LARGE), str(excess).removeprefix("ERR ").encode()
 
 
-def decode(packed: bytes) -> tuple[Words, ...] | None:
+def decode(
+    packed: bytes, most: int = LARGE_COMMANDS_MAX, rests: Rests = NO_RESTS
+) -> tuple[Words, ...] | None:
     """None for anything else than commands: Flo's own clients may send any bytes."""
     try:
         commands = unpack(packed)
     except (ValueError, TypeError):
         return None
-    if type(commands) is not tuple or not 0 < len(commands) <= COMMANDS_MAX:
+    if type(commands) is not tuple or not 0 < len(commands) <= most:
         return None
+    is_long = len(packed) > PIPELINE_BYTES_MAX
     for words in commands:
         if type(words) is not tuple or not words:
             return None
+        if is_long:
+            rests.step()
         for word in words:
             if type(word) is not bytes:
                 return None
@@ -147,6 +156,7 @@ def is_here(db: Database, commands: tuple[Words, ...], context: Context) -> bool
         row = look_up(COMMANDS, words)
         if row is not None and row.level <= context.level:
             for key in row.keys_in(words):
+                db.step()
                 if partition_of(db.namespace, key, count) != here:
                     return False
     return True

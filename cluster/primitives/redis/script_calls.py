@@ -19,28 +19,23 @@ from cluster.primitives.redis.replies import (
 from cluster.primitives.redis.running import UNKNOWN, run, run_row
 from cluster.primitives.redis.scripting import Scripting
 from cluster.primitives.redis.table import PUBLIC, look_up
-from flo.wire.messages.redis import COMMANDS_MAX
 from flo.wire.routing import partition_of
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
     from cluster.primitives.redis.database import Database
+    from cluster.primitives.redis.limits import Limits
     from cluster.primitives.redis.scripting import Script
     from cluster.primitives.redis.stopwatch import Stopwatch
 
-EFFECTS_BYTES_MAX: Final = 3 << 20
-"""Of the commands that a script or transaction writes with or publishes, and its replies. With the
-rest of its round they must fit in a log entry."""
+CALLS_MAX = 500_000
+"""Of a script, or of all scripts of a transaction."""
 _WORD_BYTES: Final = 5
 _DRAWS_PER_PLACE: Final = 10_001
 """Part of what log entries do. Effects beyond it share seeds with the next place, without harm."""
 _WORK_PER_S: Final = 200_000
 """Elements that take as long as a second of a script."""
 
-_TOO_LARGE: Final = (
-    f"ERR script too large: its writes, messages and reply have more than {EFFECTS_BYTES_MAX >> 20}"
-    f" MiB or {COMMANDS_MAX} commands; work in smaller parts"
-)
 _NOT_ALLOWED: Final = "ERR This Redis command is not allowed from script"
 _READ_ONLY: Final = "ERR Write commands are not allowed from read-only scripts."
 _WRONG_ARITY: Final = "ERR Wrong number of args calling Redis command from script"
@@ -64,7 +59,7 @@ class ScriptCalls(Scripting):
     """The scripts of one request. `place` counts the earlier requests of its round with effects."""
 
     def __init__(
-        self, watch: Stopwatch, partition: int, partition_count: int, place: int = 0
+        self, watch: Stopwatch, limits: Limits, partition: int, partition_count: int, place: int = 0
     ) -> None:
         self.effects: list[Words] = []
         """The commands that have changed something, in order."""
@@ -75,7 +70,9 @@ class ScriptCalls(Scripting):
         self._partition_count = partition_count
         self._place = place
         self._watch = watch
-        self._began = watch.used
+        self._limits = limits
+        self._has_run = False
+        self._calls = 0
         self._published: list[Words] = []
 
     def run(self, db: Database, script: Script, *, may_write: bool) -> bytes:
@@ -83,7 +80,10 @@ class ScriptCalls(Scripting):
         effects, nbytes, began = len(self.effects), self.nbytes, watch.used
         elements, bytes_spent = db.elements, db.nbytes
         db.is_atomic, self._published = True, []
-        watch.start(began - self._began if was_atomic else 0.0)
+        goes_on, self._has_run = was_atomic and self._has_run, True
+        if not goes_on:
+            self._calls = 0
+        watch.start(goes_on)
         try:
             reply = script.run(partial(self._call, db, may_write), watch)
             self.check(len(reply))
@@ -119,12 +119,28 @@ class ScriptCalls(Scripting):
 
     def check(self, reply_bytes: int) -> None:
         """Raises `TooMuchError` unless a log entry can carry the effects and such replies."""
-        if self.nbytes + reply_bytes > EFFECTS_BYTES_MAX or len(self.effects) > COMMANDS_MAX:
-            raise TooMuchError(_TOO_LARGE)
+        limits = self._limits
+        if self.nbytes + reply_bytes > limits.effects_bytes or len(self.effects) > limits.effects:
+            raise TooMuchError(
+                "ERR script too large: its writes, messages and reply have more than"
+                f" {limits.effects_bytes >> 20} MiB or {limits.effects} commands; work in smaller"
+                " parts"
+            )
 
     def _call(self, db: Database, may_write: bool, words: Words, resp3: bool) -> bytes:
+        self._calls += 1
+        if self._calls > CALLS_MAX:
+            raise TooMuchError(
+                f"ERR script ran too long: more than {CALLS_MAX} commands; it changed nothing."
+                " Work in smaller parts"
+            )
         db.resp3 = resp3
         db.elements = db.nbytes = 0  # Time limits their sum; replicas too count each by itself.
+        reply = self._reply_to(db, may_write, words)
+        self._watch.earn(db.elements, len(reply))
+        return reply
+
+    def _reply_to(self, db: Database, may_write: bool, words: Words) -> bytes:
         row = look_up(PUBLIC, words)
         try:
             if row is None:

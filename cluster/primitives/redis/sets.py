@@ -9,7 +9,7 @@ from cluster.levels import SCRIPTS
 from cluster.primitives.kv.kept import SET
 from cluster.primitives.redis.algebra import Source, combine, intersection, to_limit
 from cluster.primitives.redis.command import ALL_KEYS, NO_KEYS, TWO_KEYS, Command, counted_keys
-from cluster.primitives.redis.field_reads import checked_bulks, draw, scan, to_count
+from cluster.primitives.redis.field_reads import checked_bulks, draw, scan, to_count, whole
 from cluster.primitives.redis.field_rows import Fields, open_set
 from cluster.primitives.redis.numbers import at_least
 from cluster.primitives.redis.replies import (
@@ -101,7 +101,8 @@ def _smismember(db: Database, words: Words) -> bytes:
 def _smembers(db: Database, words: Words) -> bytes:
     members = open_set(db, words[1])
     db.check_reply(members.nbytes)
-    return set_of(checked_bulks(db, [member for member, _ in members.items()]), db.resp3)
+    head = (b"~%d\r\n" if db.resp3 else b"*%d\r\n") % members.count
+    return whole(members, head, names=True, values=False)
 
 
 def _sscan(db: Database, words: Words) -> bytes:

@@ -9,15 +9,19 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-READ_SECONDS_MAX: Final = 0.1
-WRITE_SECONDS_MAX: Final = 1.0
-"""Of a script with its commands, or of all scripts of a transaction. A read holds up its node; a
-write lets other work run, but its replicas apply its effects at once."""
+SECONDS: Final = 1.0
+"""Of a script with its commands, or of all scripts of a transaction, times their *scale*."""
+SCALE_MAX: Final = 30.0
+_COMMANDS_PER_SCALE: Final = 4000
+_ELEMENTS_PER_SCALE: Final = 40_000
+_BYTES_PER_SCALE: Final = 4 << 20
+"""The scale begins at 1 and grows with the data. So an endless loop in Lua ends soon, and a script
+that moves a whole queue does not."""
 
 _ELAPSED_FACTOR: Final = 3
 _SURE_SHARE: Final = 0.1
 """On a busy machine, scripts end when so many times their limit has passed, once they have had this
-share of it. Else a read would keep heartbeats back, and a write would outlast its call."""
+share of it. Else they would hold up the writes of their partition for too long."""
 
 SAMPLE_S = 0.001
 """Between two readings of the thread's clock, which are slow."""
@@ -26,55 +30,80 @@ _GUESS_S: Final = 0.001
 
 
 class Stopwatch:
-    """For one read or round. `rest` is called now and then while a script runs. It may let the
-    thread do other work, and returns false if the script has to end."""
+    """For one read or round. `rest` is called now and then, and may let the thread do other work,
+    whose time does not count."""
 
     __slots__ = (
-        "_end",
-        "_left",
+        "_began",
+        "_began_at",
+        "_is_running",
         "_noted",
         "_read_at",
         "_reading",
         "_rest",
         "_sample_at",
-        "seconds_max",
+        "_seconds",
+        "scale",
         "used",
     )
 
-    def __init__(self, seconds_max: float, rest: Callable[[], bool] | None = None) -> None:
-        self.seconds_max = seconds_max
+    def __init__(self, seconds: float, rest: Callable[[], None] | None = None) -> None:
+        self._seconds = seconds
+        self.scale = 1.0
+        """What the limits of time, instructions and memory are multiplied by."""
         self.used = 0.0
         """By all scripts so far."""
         self._rest = rest
-        self._end = perf_counter() + _ELAPSED_FACTOR * seconds_max
-        self._left = self._sample_at = 0.0
+        self._is_running = False
+        self._began = self._began_at = self._sample_at = 0.0
         self._reading, self._read_at = 0.0, -inf
         """The last reading of the thread's clock, and when it was taken."""
         self._noted = 0.0
         """The thread's time up to which `used` counts."""
 
-    def start(self, used: float = 0.0) -> None:
-        """Begins a script, in a transaction whose earlier ones have `used` so many seconds."""
-        self._left = self.seconds_max - used
-        self._noted = self._thread_time()
+    @property
+    def seconds_max(self) -> float:
+        return self._seconds * self.scale
+
+    def start(self, goes_on: bool = False) -> None:
+        """Begins a script. If it `goes_on`, it shares the limit with the last one."""
+        if not goes_on:
+            self._began, self.scale = self.used, 1.0
+        self._began_at = perf_counter() - (self.used - self._began)
+        self._noted, self._is_running = self._thread_time(), True
 
     def stop(self) -> None:
         self.used += max(0.0, self._thread_time() - self._noted)
+        self._is_running = False
+
+    def earn(self, elements: int, nbytes: int) -> None:
+        """Notes a command, or the words of a script."""
+        more = 1 / _COMMANDS_PER_SCALE + elements / _ELEMENTS_PER_SCALE + nbytes / _BYTES_PER_SCALE
+        self.scale = min(self.scale + more, SCALE_MAX)
+
+    def rest(self) -> None:
+        """For commands, within a script or not."""
+        rest = self._rest
+        if self._is_running:
+            self.is_late()
+        elif rest is not None:
+            rest()
+            self._read_at = -inf
 
     def is_late(self) -> bool:
         """Whether the script must end."""
-        now = perf_counter()
+        now: float = perf_counter()
         if now >= self._sample_at:
-            took = max(0.0, thread_time() - self._noted)
-            self.used += took
-            self._left -= took
-            is_overdue = now > self._end and self.used > _SURE_SHARE * self.seconds_max
-            if is_overdue or (self._rest is not None and not self._rest()):
-                self._left = -inf
+            self.used += max(0.0, thread_time() - self._noted)
+            rest = self._rest
+            if rest is not None:
+                rest()
             self._noted = self._reading = thread_time()
             self._read_at = perf_counter()
             self._sample_at = self._read_at + SAMPLE_S
-        return self._left <= 0
+        used, most = self.used - self._began, self._seconds * self.scale
+        is_overdue = now - self._began_at > _ELAPSED_FACTOR * most
+        return used >= most or (is_overdue and used > _SURE_SHARE * most)
 
     def _thread_time(self) -> float:
         """Shortly after a reading, the thread is taken to have run since then."""

@@ -41,6 +41,8 @@ _NULLS: Final = (b"*-1\r\n", b"$-1\r\n", b"_\r\n")
 _NOTHING: Final[Result] = (EMPTY,)
 _NO_WAIT: Final = Wait(0, (), 0)
 _PUSHES: Final = frozenset((b"LPUSH", b"RPUSH", b"lpush", b"rpush"))
+_ANNOUNCED_BYTES_MAX: Final = 1 << 20
+"""To look through a longer request would cost more than the early tries save."""
 
 KNOWN_MAX: Final = 2048
 _KNOWN_BYTES_MAX: Final = 512
@@ -150,7 +152,7 @@ def await_data(view: View, args: Sequence[object]) -> ReadResult:
         return running.MALFORMED
     flags = cast(int, args[1]) & (TAGGED | RESP3)
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
-    db.set_level(view.level)
+    db.set_level(view.level)  # It never rests: it would miss the data that should wake it.
     reply = running.run(db, blocking.commands[0])
     if reply == _WRONG_TYPE and cast(int, args[1]) & WAITED:
         reply = _run_narrowed(db, blocking)
@@ -202,7 +204,7 @@ def level_of_take(command: Sequence[object]) -> int:
 def pushed_to(command: Sequence[object]) -> Topics:
     """The topics of the lists that a request pushes to."""
     packed = cast(bytes, command[6])
-    if b"PUSH" not in packed and b"push" not in packed:
+    if len(packed) > _ANNOUNCED_BYTES_MAX or (b"PUSH" not in packed and b"push" not in packed):
         return ()
     start = key_topic(LIST, prefix_of(cast(bytes, command[4]), cast(int, command[5])))
     commands = running.decode(packed) or ()

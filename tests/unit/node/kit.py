@@ -148,7 +148,7 @@ class FakePartition:
         self.transactions = FakeTransactions()
         self.waiting = Waiting(10)
         self.broken: str | None = None
-        self.disk_full = False
+        self.disk_full = self.leads_long_work = False
         self.log_full = False
         self.log_too_long = False
         self.takes_part = True

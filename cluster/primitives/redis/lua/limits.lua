@@ -8,15 +8,16 @@
 local flo = ...
 local collectgarbage, error, gcinfo, sethook = collectgarbage, error, gcinfo, debug.sethook
 local floor, max, min = math.floor, math.max, math.min
-local is_late = flo.is_late
+local is_late, memory_kb, scale = flo.is_late, flo.memory_kb, flo.scale
 
 local MEMORY_KB = flo.MEMORY_BYTES_MAX / 1024
 local SMALL_KB, LARGE_KB, HUGE_KB = 32, 512, 2048
 local KB_PER_CHECK = 1024 -- ticks between two checks, times the size of the largest object
+local CONVERSION_STEP = 2048
 local TICK_COST, CHECK_TAIL = 10, 2 -- instructions of the hook, which Lua counts too
 
 local instructions, step, ticks, ticks_left = 0, 0, 0, 0
-local largest, seen, mark, base, limit, collect_at = SMALL_KB, 0, 0, 0, 0, 0
+local largest, seen, mark, base, start, collect_at = SMALL_KB, 0, 0, 0, 0, 0
 local tick
 
 function flo.stop(reason)
@@ -46,12 +47,14 @@ end
 
 local function check()
   instructions = instructions + (ticks - ticks_left) * step
-  if instructions > flo.INSTRUCTIONS_MAX then stop("instructions") end
+  local most = flo.INSTRUCTIONS_MAX
+  if instructions > most and instructions > most * scale() then stop("instructions") end
   if is_late() then stop("time") end
   local now = gcinfo()
   local grown = now - seen
   if now > collect_at or (grown > LARGE_KB and grown > largest) then
     now = collect()
+    local limit = start + memory_kb()
     if now > limit then stop("memory") end -- Python may have raised the allocator's limit.
     grown = min(grown, now - base)
     collect_at = min(limit, now + max(1024, (limit - now) / 3))
@@ -65,11 +68,20 @@ function tick()
   if ticks_left <= 0 or gcinfo() > mark then check() end
 end
 
+-- For Flo's conversion of many items. Only the clock is watched, since looks every few instructions
+-- would take ten times as long as the work, and the allocator limits the memory.
+function flo.convert(conversion, ...)
+  sethook(flo.check_time, "", CONVERSION_STEP)
+  local result = conversion(...)
+  check()
+  return result
+end
+
 -- The script's constants may be as long as its text.
 function flo.begin(text_kb)
   local now = gcinfo()
   largest = max(largest, now - seen, text_kb)
-  instructions, limit, collect_at = 0, now + MEMORY_KB, now + MEMORY_KB / 3
+  instructions, start, collect_at = 0, now, now + MEMORY_KB / 3
   sethook(tick, "", pace(now, largest))
 end
 

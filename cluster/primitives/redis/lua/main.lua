@@ -52,11 +52,11 @@ local function run(sha, text_kb, resp3, key_count, ...)
     keys, arguments = { ... }, { select(key_count + 1, ...) }
     keys = { unpack(keys, 1, key_count) }
   else
-    keys, arguments = flo.read_reply(keys, 1), flo.read_reply(arguments, 1)
+    keys, arguments = flo.read_reply(keys), flo.read_reply(arguments)
   end
   globals.KEYS, globals.ARGV = keys, arguments
   local ok, result = protect(compiled[sha])
-  local reply = ok and write_reply(result, resp3, 1) or failure_reply(result, sha)
+  local reply = ok and write_reply(result, resp3) or failure_reply(result, sha)
   sethook()
   return reply
 end

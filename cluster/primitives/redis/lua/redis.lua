@@ -27,7 +27,7 @@ local function command(...)
   end
   if bytes > COMMAND_BYTES_MAX then stop("command") end
   local reply, is_encoded = run_command(flo.resp3, unpack(words))
-  if is_encoded then return read_reply(reply, 1), byte(reply) == 45 end
+  if is_encoded then return read_reply(reply), byte(reply) == 45 end
   if reply == true then return { ok = "OK" } end
   if reply == nil then stop("memory") end
   return reply

@@ -7,6 +7,7 @@ local match, sub = string.match, string.sub
 local concat, gsub, stop = table.concat, flo.patterns.gsub, flo.stop
 
 local DEPTH_MAX = 1000
+local MANY_BYTES, MANY_ITEMS = 65536, 4096
 
 local function before_nul(text)
   return sub(text, 1, (find(text, "\0", 1, true) or 0) - 1)
@@ -76,7 +77,11 @@ local function read(reply, at)
   end
   return nil, at -- The null of RESP3: no command replies its other types.
 end
-flo.read_reply = read
+
+function flo.read_reply(reply)
+  if #reply > MANY_BYTES then return flo.convert(read, reply, 1) end
+  return (read(reply, 1))
+end
 
 local function bulk(text)
   return "$" .. #text .. "\r\n" .. text .. "\r\n"
@@ -137,4 +142,9 @@ local function write(value, resp3, depth)
   for place, item in ipairs(value) do parts[place] = write(item, resp3, depth + 1) end
   return "*" .. #parts .. "\r\n" .. concat(parts)
 end
-flo.write_reply = write
+
+function flo.write_reply(value, resp3)
+  local is_long = type(value) == "table" and #value > MANY_ITEMS
+  if is_long then return flo.convert(write, value, resp3, 1) end
+  return write(value, resp3, 1)
+end

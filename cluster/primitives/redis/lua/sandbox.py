@@ -32,7 +32,9 @@ _Function: TypeAlias = "Callable[..., tuple[bytes | None, bytes | None]]"
 
 INSTRUCTIONS_MAX: Final = 5_000_000
 MEMORY_BYTES_MAX: Final = 32 << 20
-COMMAND_BYTES_MAX: Final = 3 << 20
+"""Both are multiplied by `Stopwatch.scale`, the memory by `_MEMORY_SCALE_MAX` at most."""
+_MEMORY_SCALE_MAX: Final = 8.0
+COMMAND_BYTES_MAX: Final = 32 << 20
 C_STEPS_MAX: Final = 10_000_000
 """The worst case of a search for a pattern that nothing can interrupt."""
 LOG_BYTES_MAX: Final = 1024
@@ -48,9 +50,9 @@ _MODULES: Final = (
 )
 
 _TOO_LONG: Final = "ERR script ran too long: "
-_NO_MEMORY: Final = f"{_TOO_LONG}it needs more than {MEMORY_BYTES_MAX >> 20} MiB of memory"
+_NO_MEMORY: Final = f"{_TOO_LONG}it needs too much memory"
 _LIMITS: Final = {
-    b"instructions": f"{_TOO_LONG}more than {INSTRUCTIONS_MAX} instructions",
+    b"instructions": f"{_TOO_LONG}it has used up its instructions",
     b"time": f"{_TOO_LONG}it has reached a limit",
     b"memory": _NO_MEMORY,
     b"not enough memory": _NO_MEMORY,
@@ -107,7 +109,7 @@ class Sandbox:
         self._dice: Callable[[], Dice] | None = None
         self._failure: BaseException | None = None
         """What ends the script, and is raised after it."""
-        self._memory_end = 0
+        self._memory_start = self._memory_end = 0
         self._watch = _NO_WATCH
         self._flo: Any = self._lua.table_from(self._exports())
         folder = resources.files("cluster.primitives.redis.lua")
@@ -126,6 +128,8 @@ class Sandbox:
             b"C_STEPS_MAX": C_STEPS_MAX,
             b"LOG_BYTES_MAX": LOG_BYTES_MAX,
             b"is_late": self._is_late,
+            b"scale": self._scale,
+            b"memory_kb": self._memory_kb,
             b"run_command": self._run_command,
             b"draw_seed": self._draw_seed,
             b"sha1hex": self._sha1hex,
@@ -175,6 +179,7 @@ class Sandbox:
         else:
             pushed = (*pushed[:3], False, bulks(list(keys)), bulks(list(arguments)))
         self._call, self._dice = call, dice
+        watch.earn(len(given), nbytes)
         try:
             reply, limit = self._limited(self._run, watch, pushed, nbytes)
         finally:
@@ -190,7 +195,8 @@ class Sandbox:
     ) -> tuple[bytes | None, bytes | None]:
         """The function's result, or its problem."""
         self._watch, self.is_busy = watch, True
-        self._memory_end = self._memory_used() + self.memory_bytes_max
+        self._memory_start = self._memory_used()
+        self._memory_end = self._memory_start + self._memory_allowed()
         self._set_max_memory(self._memory_end)
         try:
             is_ready = not self._is_late() and self._has_room(nbytes)
@@ -207,7 +213,16 @@ class Sandbox:
             raise failure
         return results
 
+    def _memory_allowed(self) -> int:
+        return int(self.memory_bytes_max * min(self._watch.scale, _MEMORY_SCALE_MAX))
+
     # --- what Lua calls; none of it may raise ---
+
+    def _scale(self) -> float:
+        return self._watch.scale
+
+    def _memory_kb(self) -> float:
+        return (self._memory_end - self._memory_start) / 1024
 
     def _is_late(self) -> bool:
         try:
@@ -240,6 +255,10 @@ class Sandbox:
             return None
         if self._is_late():
             return None
+        end = self._memory_start + self._memory_allowed()
+        if end > self._memory_end + (1 << 20):
+            self._memory_end = end
+            self._set_max_memory(end)
         kind = reply[0]
         if kind == 58:  # an integer
             return float(reply[1:])

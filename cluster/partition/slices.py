@@ -1,0 +1,108 @@
+"""Runs work that may be long in slices: it returns to the turn from any depth, and goes on later.
+
+The work runs in a greenlet. A thread keeps its idle ones, so short work pays for two switches only.
+"""
+
+from __future__ import annotations
+
+import threading
+from typing import TYPE_CHECKING, Final
+
+from greenlet import getcurrent, greenlet
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.util.clock import Clock
+
+FIRST_SLICE_S = 0.01
+SLICE_S = 0.005
+"""A write to another partition needs several turns on each of two nodes, and each has a slice."""
+_IDLE_MAX: Final = 4
+_threads: Final = threading.local()
+
+
+class Slices:
+    """One piece of work at a time. What it raises comes out of `start` or `resume`."""
+
+    __slots__ = ("_clock", "_first_slices", "_until", "_worker", "has_rested", "is_resting")
+
+    def __init__(self, clock: Clock, first_slices: int = 1) -> None:
+        """The first slice is as long as `first_slices` times `FIRST_SLICE_S`."""
+        self._clock = clock
+        self._first_slices = first_slices
+        self._until: float | None = None
+        """None until the work offers to rest, so that short work reads no clock."""
+        self._worker: greenlet | None = None
+        self.is_resting = False
+        self.has_rested = False
+        """Whether the latest work took several slices."""
+
+    def start(self, work: Callable[[], None]) -> bool:
+        """Runs the first slice; true if the work is done."""
+        assert not self.is_resting, "other work is under way"
+        idle = _idle_workers()
+        if idle:
+            worker = idle.pop()
+        else:
+            worker = greenlet(_serve)
+            worker.switch()
+        self._worker, self._until, self.has_rested = worker, None, False
+        worker.parent = getcurrent()
+        worker.switch(work)
+        return self._end_slice(worker, idle)
+
+    def resume(self) -> bool:
+        """Runs the next slice; true if the work is done."""
+        worker = self._worker
+        assert worker is not None, "no work rests"
+        self._until, self.is_resting = self._clock.monotonic() + SLICE_S, False
+        worker.parent = getcurrent()
+        worker.switch()
+        return self._end_slice(worker, _idle_workers())
+
+    def drop(self) -> None:
+        """Ends resting work, if any, by raising `GreenletExit` in it."""
+        worker, self._worker = self._worker, None
+        if self.is_resting and worker is not None:
+            self.is_resting = False
+            worker.parent = getcurrent()
+            worker.throw()
+
+    def rest(self) -> None:
+        """The work calls this often. It does nothing outside of the work."""
+        worker = self._worker
+        if worker is None or worker is not getcurrent():
+            return
+        now = self._clock.monotonic()
+        if self._until is None:
+            self._until = now + self._first_slices * FIRST_SLICE_S
+        if now >= self._until:
+            self.is_resting = self.has_rested = True
+            _turn().switch()
+
+    def _end_slice(self, worker: greenlet, idle: list[greenlet]) -> bool:
+        if self.is_resting:
+            return False
+        self._worker = None
+        if len(idle) < _IDLE_MAX:
+            idle.append(worker)
+        return True
+
+
+def _idle_workers() -> list[greenlet]:
+    idle: list[greenlet] | None = getattr(_threads, "idle", None)
+    if idle is None:
+        idle = _threads.idle = []
+    return idle
+
+
+def _turn() -> greenlet:
+    turn = getcurrent().parent
+    assert turn is not None, "a turn has begun the work"
+    return turn
+
+
+def _serve() -> None:
+    while True:
+        _turn().switch()()

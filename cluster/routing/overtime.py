@@ -1,0 +1,51 @@
+"""Calls wait beyond their deadline for a partition whose leader says that it is at long work."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from cluster.routing.calls import Call
+    from cluster.routing.partitions import LocalPartition
+
+OVERTIME_MAX_S: Final = 120.0
+_NOTICES_PER_TIMEOUT: Final = 8
+
+
+class Overtime:
+    """`tell` sends the notice for a partition to all other nodes."""
+
+    def __init__(
+        self,
+        partitions: Mapping[int, LocalPartition],
+        tell: Callable[[int], None],
+        timeout_s: float,
+    ) -> None:
+        self._partitions = partitions
+        self._tell = tell
+        self._timeout_s = timeout_s
+        self._look_at = 0.0
+        self._heard_at: dict[int, float] = {}
+
+    def tick(self, now: float) -> None:
+        if now < self._look_at:
+            return
+        self._look_at = now + min(0.5, self._timeout_s / _NOTICES_PER_TIMEOUT)
+        for number, partition in self._partitions.items():
+            if partition.leads_long_work:
+                self.hear(number, now)
+                self._tell(number)
+
+    def hear(self, partition: int, now: float) -> None:
+        self._heard_at[partition] = now
+
+    def deadline_of(self, call: Call) -> float:
+        """For a call whose deadline has passed. One that its client has set is final."""
+        heard_at = self._heard_at.get(call.partition)
+        if heard_at is None or call.alone_until != inf:
+            return 0.0
+        call.overtime_until = call.overtime_until or call.deadline + OVERTIME_MAX_S
+        return min(heard_at + self._timeout_s, call.overtime_until)

@@ -1,0 +1,63 @@
+"""Lets long work rest now and then, so that the event loop goes on. It never changes a result."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+STEPS = 256
+"""Between two offers to rest. A step is a few microseconds: a row, or 4 KiB."""
+PART: Final = 4096
+"""Items that a loop may take at once, if each is less than a step."""
+
+
+class Rests:
+    """Work counts its steps here. Whoever runs it sets `rest`, which returns when the work may go
+    on, or raises to end it; see `cluster/partition/slices.py`."""
+
+    __slots__ = ("left", "rest")
+
+    def __init__(self, rest: Callable[[], None] | None = None) -> None:
+        self.left = STEPS
+        self.rest = rest
+
+    def step(self, count: int = 1) -> None:
+        self.left -= count
+        if self.left < 0:
+            self.offer()
+
+    def offer(self) -> None:
+        self.left, rest = STEPS, self.rest
+        if rest is not None:
+            rest()
+
+
+NO_RESTS: Final = Rests()
+
+
+def sort_resting(keys: list[bytes], rests: Rests, part: int = 4 * PART) -> list[bytes]:
+    """Sorts different keys. One sort of a million would take a second, so it sorts parts, and then
+    merges them range by range."""
+    runs: list[list[bytes]] = []
+    samples: list[bytes] = []
+    count = len(keys) // part + 1
+    for at in range(0, len(keys), part):
+        runs.append(sorted(keys[at : at + part]))
+        samples += runs[-1][:: max(1, part // count)]
+        rests.offer()
+    samples.sort()
+    merged: list[bytes] = []
+    starts = [0] * len(runs)
+    for bound in [*samples[count::count], None]:
+        within: list[bytes] = []
+        for number, run in enumerate(runs):
+            end = len(run) if bound is None else bisect_left(run, bound)
+            within += run[starts[number] : end]
+            starts[number] = end
+        within.sort()
+        merged += within
+        rests.offer()
+    return merged
