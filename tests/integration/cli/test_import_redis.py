@@ -275,6 +275,18 @@ def test_what_flo_lacks_is_named_before_the_copy(move, monkeypatch):
     assert move.run("redis", f"{move.url}/0").stderr.count("flo: warning: ") == len(expected)
 
 
+def test_the_remedy_for_keyspace_notifications_ends_their_warning(move):
+    move.source.config_set("notify-keyspace-events", "E$x")
+    [warning] = warnings_of(move, move.url)
+    assert warning.endswith("send it CONFIG SET notify-keyspace-events '$xE'")
+    try:
+        for flags, count in (("KA", 1), ("$xE", 0), ("KEA", 0)):
+            move.target.config_set("notify-keyspace-events", flags)
+            assert len(warnings_of(move, move.url)) == count
+    finally:
+        move.target.config_set("notify-keyspace-events", "")
+
+
 def test_a_source_may_refuse_info_and_config(move):
     move.source.set("a", 1)
     move.source.config_set("maxmemory", "1gb", "maxmemory-policy", "volatile-lru")
