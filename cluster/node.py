@@ -24,6 +24,7 @@ from cluster.doors.protocols import RESP
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import RespDoor
 from cluster.doors.resp.pool import Pool
+from cluster.doors.resp.sentinel_events import SentinelEvents
 from cluster.engine.host.api_port import ApiPort
 from cluster.engine.host.assignments import Duties
 from cluster.engine.host.node_info import Site
@@ -132,7 +133,7 @@ class NodeCore:
 
     async def hand_over(self) -> None:
         """Transfers leadership to other nodes where possible; requests are served meanwhile."""
-        self.monitor.is_stopping = True
+        self.monitor.begin_stop()
         if self._failed:
             # A removed member has no peers, and its engine may take seconds to stop.
             await self._gateway.leave_shared_ports()
@@ -303,6 +304,7 @@ class NodeCore:
         if registry is not None:
             server.level = lambda: registry.level
         server.masters.view_of = partial(view_of, topology, handler, self._parts)
+        self._sentinel_events = SentinelEvents(server)
         resp = partial(RespDoor, server, pool)
         return Gateway(
             self.router, config.limits, self._loop, new_door=flo, serial_doors={RESP: resp}
@@ -379,6 +381,7 @@ class NodeCore:
         if self.certificates is not None:
             self.certificates.tick()
         self.monitor.tick(late_s)
+        self._sentinel_events.tick()
         if self.engine is not None and not self._failed:
             self.engine.tick()
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.

@@ -14,7 +14,7 @@ from bench.commands.members import members, rolling
 from bench.commands.peers import peers
 from bench.commands.processes import processes
 from bench.commands.projections import projections
-from bench.commands.redis import redis
+from bench.commands.redis import redis, redis_failover
 from bench.commands.run import run
 from bench.commands.runs import find, runs, sleepers
 from bench.commands.scaling import scaling
@@ -29,6 +29,7 @@ COMMANDS = {
         *(liveness, backup, storage, idle, client_cost, queue_length, scaling, processes),
         libraries,
         collections,
+        redis_failover,
     )
 }
 COUNTERS_ELSEWHERE = (

@@ -1,4 +1,4 @@
-"""`flo bench redis`."""
+"""`flo bench redis` and `flo bench redis-failover`."""
 
 import shutil
 from functools import partial
@@ -21,6 +21,7 @@ from bench.commands.options import (
 from bench.commands.peers import complain, is_installed, turn_options
 from bench.load.window import Window
 from bench.resp.cross_check import cross_check
+from bench.resp.failover import CLIENTS, measure
 from bench.resp.load import OPERATIONS, PIPELINE
 from bench.resp.systems import systems as all_systems
 from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
@@ -97,3 +98,32 @@ def redis(
                 cross_check(rows, window, directory)
         finally:
             keep(json, rows)
+
+
+@measurement("redis-failover", "--clients redis-py,ioredis --trials 1")
+@click.option(
+    "--clients",
+    default="all",
+    metavar="NAME,...",
+    callback=chosen(CLIENTS),
+    help=f"Some of {', '.join(CLIENTS)}.",
+)
+@click.option(
+    "--trials", type=click.IntRange(1, 100), default=5, metavar="N", help="Kills for each table."
+)
+@place_options
+def redis_failover(
+    *,
+    clients: tuple[str, ...],
+    trials: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure how long Sentinel clients stall after kill -9 of their node.
+
+    Each trial has three new nodes, and all clients work at once. The second table has an API key
+    and TLS. The clients are installed on first use. About 2 minutes.
+    """
+    with told_in_a_sentence():
+        keep(json, measure(clients, trials, directory, setting))

@@ -1,1 +1,1 @@
-"""Redis commands on Flo and on Redis, from one load generator."""
+"""Redis commands on Flo and on Redis, from one load generator; the failover of Sentinel clients."""

@@ -203,7 +203,7 @@ class Vitals(NamedTuple):
     """Whether it rebuilt a state at its start, since it could not tell if the machine restarted."""
     log_too_long: bool = False
     rests: bool = False
-    """Whether it was asked to lead nothing for now."""
+    """Whether it stops, or was asked to lead nothing for now."""
     missing: tuple[int, ...] = ()
     """Nodes that it has no connection to."""
     behind: tuple[int, ...] = ()

@@ -111,7 +111,7 @@ class Monitor:
             self._count_ends(now)
         describe.vitals = self._disk.look(now, vitals)._replace(
             log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
-            rests=now < self._rests_until,
+            rests=self.is_stopping or now < self._rests_until,
             behind=self._level.behind(now),
             busy=self._busy.look(now),
             stalled=self._copies.look(now),
@@ -154,10 +154,18 @@ class Monitor:
         They come back about a minute later, unless the node stops.
         """
         self._rests_until = self._clock.monotonic() + REST_S
-        self._parts.describe.vitals = self._parts.describe.vitals._replace(rests=True)
-        self._sources.reports.hurry()
+        self._tell_rest()
         await self._parts.leadership.hand_over_all(_HAND_OVER_S)
         return sorted(self._led())
+
+    def begin_stop(self) -> None:
+        """From now on the node is not ready, and the others send no Sentinel client to it."""
+        self.is_stopping = True
+        self._tell_rest()
+
+    def _tell_rest(self) -> None:
+        self._parts.describe.vitals = self._parts.describe.vitals._replace(rests=True)
+        self._sources.reports.hurry()
 
     # --- readiness ---
 

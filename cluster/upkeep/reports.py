@@ -2,7 +2,8 @@
 
 Every node sends a report to all connected ones every few seconds: its release, the state of its
 replicas, its vitals, and how many requests it has answered. Nothing depends on it but what
-operators see, a hand-over that one has asked for, and who stands in for an engine that is down.
+operators see, a hand-over that one has asked for, who stands in for an engine that is down, and
+where Sentinel clients are sent.
 """
 
 from __future__ import annotations

@@ -194,7 +194,7 @@ class RespDoor(SerialDoor):
         if row is None:
             text = why_not(words) if client.caller.has_rights else NO_AUTH
             return self._say(NO_COMMAND, transactions.refuse(client, text))
-        refusal = refusal_of(client, row)
+        refusal = refusal_of(client, row, words)
         if refusal is not None:
             transactions.spoil(client, is_watch=row.name == "watch" and not self._keyless)
             return self._say(row.name, self._burst.refuse(refusal), refusal)

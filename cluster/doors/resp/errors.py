@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 NO_AUTH: Final = (
     "NOAUTH Authentication required. Give the client an API key as its password: make one with"
-    " `flo key create`"
+    " `flo key create`. Sentinel clients need it twice: also in sentinel_kwargs or sentinelPassword"
 )
 _SHOWN_BYTES: Final = 128
 _INSTEAD: Final = {

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.doors.resp.sentinel_events import SENTINEL_CHANNELS
 from flo.wire.messages.access import ADMIN, READ, WRITE
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client
-    from cluster.primitives.redis.command import Command
+    from cluster.primitives.redis.command import Command, Words
     from flo.wire.status import Refusal
 
 WITHOUT_KEY: Final = frozenset(("auth", "hello", "quit", "reset"))
@@ -29,7 +30,7 @@ _OF_CHANNELS: Final = {
 """These need a right in the selected namespace, which a message carries."""
 
 
-def refusal_of(client: Client, row: Command) -> Refusal | None:
+def refusal_of(client: Client, row: Command, words: Words) -> Refusal | None:
     """Why the client must not run the command; None if it may."""
     caller, name = client.caller, row.name
     if row.run is not None:
@@ -43,4 +44,10 @@ def refusal_of(client: Client, row: Command) -> Refusal | None:
     if name in _EVERYWHERE:
         return caller.refuse_right(ADMIN, None, name)
     right = WRITE if name == "config|set" else _OF_CHANNELS.get(name.partition("|")[0], 0)
+    if name in ("subscribe", "psubscribe") and _is_of_sentinel(words):
+        right = 0  # A message that a client publishes there still needs it.
     return caller.refuse_right(right, client.space.namespace if right else None, name)
+
+
+def _is_of_sentinel(words: Words) -> bool:
+    return len(words) > 1 and SENTINEL_CHANNELS.issuperset(words[1:])

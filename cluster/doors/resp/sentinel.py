@@ -7,12 +7,13 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.steps import NodeCommand
+from cluster.doors.resp.subscriptions import CHANNEL, COUNT
 from cluster.primitives.redis.replies import (
     EMPTY_ARRAY,
-    CommandError,
     array,
     bulk,
     bulks,
+    error,
     integer,
     mapping,
     null_array,
@@ -23,10 +24,12 @@ from cluster.util.addresses import Address, is_every_interface, is_this_machine,
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client
     from cluster.doors.resp.masters import View
+    from cluster.doors.resp.steps import Steps
     from cluster.primitives.redis.command import Command, Words
 
 _DOWN: Final = ",s_down,disconnected"
-_CUT_OFF: Final = "this node reaches no majority of the cluster: ask another node"
+_CUT_OFF: Final = "This node reaches no majority of the cluster: ask another node"
+_NO_MASTER: Final = error(f"MASTERDOWN {_CUT_OFF}")
 
 
 def address_for(client: Client, view: View, node: int) -> Address:
@@ -64,10 +67,6 @@ class _Answer:
 
     def run_id(self, node: int) -> str:
         return blake2b(f"{self.view.cluster_id} {node}".encode(), digest_size=20).hexdigest()
-
-    def check_master(self) -> None:
-        if not self.master:
-            raise CommandError(f"MASTERDOWN {_CUT_OFF}")
 
     def of_master(self) -> bytes:
         """Without a master it is marked as down, which sends redis-py to the next sentinel."""
@@ -133,50 +132,62 @@ def _reported(role: str) -> dict[str, object]:
     return {"info-refresh": 0, "role-reported": role, "role-reported-time": 0}
 
 
-def _answer_for(client: Client, words: Words) -> _Answer:
-    name = client.server.config.redis_master_name
-    if words[2] != name.encode():
-        raise CommandError(
-            f"ERR No such master with that name: ask for '{name}', or set [redis] master_name"
-        )
+def _fresh_answer(client: Client) -> Steps[_Answer]:
+    """Waits briefly for a reply of each peer, or the end of its link. A client often notices a
+    killed node some milliseconds before this one, and would back off for seconds if it were sent
+    there again."""
+    poll = client.server.broadcast.ask((COUNT, None, CHANNEL, ()))
+    if poll.awaited:
+        poll.on_done = client.wake
+        yield []
     return _Answer(client)
 
 
-def _address(client: Client, words: Words) -> bytes:
+def _wrong_name(client: Client, words: Words) -> bytes:
+    """A reply, or nothing: a transaction would lose its other replies if steps raised."""
+    name = client.server.config.redis_master_name
+    if words[2] == name.encode():
+        return b""
+    return error(f"ERR No such master with that name: ask for '{name}', or set [redis] master_name")
+
+
+def _address(client: Client, words: Words) -> Steps[bytes]:
     if words[2] != client.server.config.redis_master_name.encode():
         return null_array(client.resp3)
-    answer = _Answer(client)
-    answer.check_master()
+    answer = yield from _fresh_answer(client)
     address = answer.address(answer.master)
-    return bulks([address.host.encode(), b"%d" % address.port])
+    return bulks([address.host.encode(), b"%d" % address.port]) if answer.master else _NO_MASTER
 
 
-def _masters(client: Client, _words: Words) -> bytes:
-    return array([_Answer(client).of_master()])
+def _masters(client: Client, _words: Words) -> Steps[bytes]:
+    answer = yield from _fresh_answer(client)
+    return array([answer.of_master()])
 
 
-def _master(client: Client, words: Words) -> bytes:
-    answer = _answer_for(client, words)
-    answer.check_master()  # node-redis asks another sentinel only after an error.
-    return answer.of_master()
+def _master(client: Client, words: Words) -> Steps[bytes]:
+    answer = yield from _fresh_answer(client)
+    # node-redis asks another sentinel only after an error.
+    return _wrong_name(client, words) or (answer.of_master() if answer.master else _NO_MASTER)
 
 
-def _replicas(client: Client, words: Words) -> bytes:
-    answer = _answer_for(client, words)
-    return array([answer.of_replica(each) for each in answer.others_than(answer.master)])
+def _replicas(client: Client, words: Words) -> Steps[bytes]:
+    answer = yield from _fresh_answer(client)
+    replicas = [answer.of_replica(each) for each in answer.others_than(answer.master)]
+    return _wrong_name(client, words) or array(replicas)
 
 
 def _sentinels(client: Client, words: Words) -> bytes:
-    answer = _answer_for(client, words)
-    return array([answer.of_sentinel(each) for each in answer.others_than(answer.config.node_id)])
+    answer = _Answer(client)
+    others = [answer.of_sentinel(each) for each in answer.others_than(answer.config.node_id)]
+    return _wrong_name(client, words) or array(others)
 
 
 def _check_quorum(client: Client, words: Words) -> bytes:
-    view = _answer_for(client, words).view
+    view = _Answer(client).view
     usable = f"{sum(each.is_up for each in view.nodes.values())} usable Sentinels."
-    if not view.has_majority:
-        raise CommandError(f"NOQUORUM {usable} This node reaches no majority of the cluster")
-    return status(f"OK {usable} Quorum and failover authorization can be reached".encode())
+    good = status(f"OK {usable} Quorum and failover authorization can be reached".encode())
+    reply = good if view.has_majority else error(f"NOQUORUM {usable} {_CUT_OFF}")
+    return _wrong_name(client, words) or reply
 
 
 def _own_id(client: Client, _words: Words) -> bytes:

@@ -216,6 +216,11 @@ class Subscriptions:
                 found.extend(globs.values())
         return found
 
+    def announce(self, client: Client, words: list[bytes]) -> None:
+        """Sends a subscriber a message of this node itself, which belongs to no namespace."""
+        head = b"%b%d\r\n" % (b">" if client.resp3 else b"*", len(words))
+        self._send(client, head + b"".join([bulk(word) for word in words]))
+
     def _send(self, client: Client, frame: bytes) -> int:
         """As in Redis, a client that stays connected misses nothing that has reached its node."""
         if client.link.send(frame, needs_room=True):

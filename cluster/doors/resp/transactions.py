@@ -182,8 +182,8 @@ def _check(client: Client, transaction: Transaction) -> None:
     if transaction.space.namespace != client.space.namespace:
         raise CommandError(_OTHER_DATABASE)
     if not client.caller.grant.is_unlimited:  # Its key may have come into force since MULTI.
-        for row, _ in transaction.queued:
-            refusal = refusal_of(client, row)
+        for row, words in transaction.queued:
+            refusal = refusal_of(client, row, words)
             if refusal is not None:
                 raise RefusedError(refusal)
 
