@@ -10,7 +10,6 @@ from cluster.assembly.bootstrap import founding_options, join, settled
 from cluster.assembly.core import IDLE_TICK_S, TICK_S, Assembly
 from cluster.assembly.data import NodeData
 from cluster.assembly.recoverability import others_of
-from cluster.assembly.sentinel_view import view_of
 from cluster.config.certificates import Certificates
 from cluster.config.machine import socket_folder
 from cluster.control.address_book import AddressBook
@@ -36,6 +35,7 @@ from cluster.membership.peer_handler import NodePeerHandler
 from cluster.monitor.event_log import Chronicle, look_at
 from cluster.monitor.machine import MachineMonitor
 from cluster.monitor.monitor import Monitor
+from cluster.monitor.sentinel_view import view_of
 from cluster.monitor.sources import Sources
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork

@@ -18,6 +18,7 @@ from bench.harness.cluster_view import leader_of_database
 from bench.harness.isolated_env import NotInstalledError, installed, installed_from_npm
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.tables import Row, Tables
+from bench.resp import sentinel_program
 from bench.resp.secured_cluster import SecuredCluster
 from cluster.primitives.redis.running import homes
 from flo.wire.messages.redis import DATABASES
@@ -31,7 +32,7 @@ PYTHON_PACKAGES = (
 )
 NPM_PACKAGES = ("ioredis@6.2.0", "ioredis5@npm:ioredis@5.11.1", "redis@6.4.0")
 
-_PROGRAM = Path(__file__).with_name("sentinel_program")
+_PROGRAM = Path(sentinel_program.__file__).with_suffix("")
 _PARTITIONS = 8
 _SUCCESSES = 20
 """Of each client, before the kill and after it."""

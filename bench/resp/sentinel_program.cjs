@@ -15,7 +15,8 @@ function ioredis(library) {
     sentinels: nodes,
     name: "mymaster",
     db: given.db,
-    failoverDetector: true,
+    // Version 5 ends for good if a sentinel's message arrives while it reconnects.
+    failoverDetector: library !== "ioredis5",
     sentinelCommandTimeout: given.timeout_s * 1000,
     password,
     sentinelPassword: password,

@@ -13,8 +13,11 @@ from cluster.doors.resp.subscriptions import CHANNEL, PATTERN
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client, Server
-    from cluster.doors.resp.masters import View
+    from cluster.doors.resp.masters import NodeState, View
 
+SWITCH_DELAY_S: Final = 1.0
+"""How long a new master must have lasted before `+switch-master`. By then an election is over, and
+so is the reconnection of ioredis 5, which ends for good if the message arrives during it."""
 _SWITCH: Final = b"+switch-master"
 _DOWN: Final = b"+sdown"
 _UP: Final = b"-sdown"
@@ -35,28 +38,46 @@ class SentinelEvents:
         self._view = server.masters.view_of(self._partition)
         self._master = 0
         """The last one that this node has named."""
+        self._untold: dict[Client, int] = {}
+        """The subscribers at a change of the master, each with the master before it."""
+        self._switch_at = 0.0
+        self._gone: dict[int, NodeState] = {}
+        """Removed nodes that a message may yet name."""
 
     def tick(self) -> None:
         former, masters = self._view, self._server.masters
         view = self._view = masters.view_of(self._partition)
-        old, new = self._master, masters.choose(self._partition, view)
-        self._master = new or old
-        if not old or (view == former and old == self._master):
-            return
-        known = view._replace(nodes=former.nodes | view.nodes)
-        for node in sorted(_serving(former) ^ _serving(view)):
-            self._announce(_UP if node in _serving(view) else _DOWN, known, node, old)
-        if old != self._master:
-            self._announce(_SWITCH, known, new, old)
+        old, now = self._master, self._server.clock.monotonic()
+        self._master = masters.choose(self._partition, view) or old
+        if old and view.nodes != former.nodes:
+            self._gone |= {at: each for at, each in former.nodes.items() if at not in view.nodes}
+            for node in sorted(_serving(former) ^ _serving(view)):
+                channel = _UP if node in _serving(view) else _DOWN
+                for client, head in self._audience(channel):
+                    self._send(client, head, node, old)
+        if old and old != self._master:
+            self._untold = {client: old for client, _ in self._audience(_SWITCH)} | self._untold
+            self._switch_at = now + SWITCH_DELAY_S
+        if self._untold and now >= self._switch_at:
+            untold, self._untold = self._untold, {}
+            for client, head in self._audience(_SWITCH):
+                if untold.get(client, self._master) != self._master:
+                    self._send(client, head, self._master, untold[client])
 
-    def _announce(self, channel: bytes, view: View, node: int, master: int) -> None:
-        subscriptions = self._server.subscriptions
-        audiences = [(CHANNEL, channel, [b"message", channel])]
-        audiences += [(PATTERN, each, [b"pmessage", each, channel]) for each in _PATTERNS[channel]]
-        for kind, name, head in audiences:
-            for client in list(subscriptions.tables[kind].get(name, ())):
-                message = _message(client, channel, view, node, master)
-                subscriptions.announce(client, [*head, message.encode()])
+    def _audience(self, channel: bytes) -> list[tuple[Client, list[bytes]]]:
+        """Each subscriber, with the words before the message."""
+        tables = self._server.subscriptions.tables
+        found = [(client, [b"message", channel]) for client in tables[CHANNEL].get(channel, ())]
+        for glob in _PATTERNS[channel]:
+            found += [
+                (each, [b"pmessage", glob, channel]) for each in tables[PATTERN].get(glob, ())
+            ]
+        return found
+
+    def _send(self, client: Client, head: list[bytes], node: int, master: int) -> None:
+        view = self._view._replace(nodes=self._gone | self._view.nodes)
+        message = _message(client, head[-1], view, node, master)
+        self._server.subscriptions.announce(client, [*head, message.encode()])
 
 
 def _serving(view: View) -> set[int]:

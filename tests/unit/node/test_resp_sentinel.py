@@ -9,7 +9,7 @@ from cluster.config.node import ConfigError, NodeConfig
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import RespDoor
 from cluster.doors.resp.masters import Masters, NodeState, View
-from cluster.doors.resp.sentinel_events import SentinelEvents
+from cluster.doors.resp.sentinel_events import SWITCH_DELAY_S, SentinelEvents
 from cluster.gate.callers import Origin
 from cluster.gate.gate import Gate
 from cluster.levels import NEWEST
@@ -180,22 +180,31 @@ def test_other_subcommands_name_a_remedy():
 def test_changes_are_told_to_sentinel_clients_alone():
     send = Connection()
     send.sees(view(3))
+    clock = send.server.clock = Mock(**{"monotonic.return_value": 0.0})
     events = SentinelEvents(send.server)
     send.raw("SUBSCRIBE +switch-master")
     send.raw("PSUBSCRIBE [-+]sdown *")
 
-    def after(seen):
+    def after(seen, seconds=0.0):
         send.sees(seen)
         send.messages.clear()
         events.tick()
+        clock.monotonic.return_value += seconds
+        events.tick()
         return send.messages
 
-    assert after(view(3)) == after(view(0)) == []
-    assert after(view(0, down=[3])) == [
-        "pmessage [-+]sdown +sdown master mymaster n3 9003",
-        "message +switch-master mymaster n3 9003 n2 9002",
+    assert after(view(3)) == after(view(0), SWITCH_DELAY_S) == []
+    assert after(view(0, down=[3])) == ["pmessage [-+]sdown +sdown master mymaster n3 9003"]
+    assert after(view(1, down=[3]), SWITCH_DELAY_S) == [
+        "message +switch-master mymaster n3 9003 n1 9001"
     ]
-    assert after(view(2, down=[3])) == []
-    assert after(view(2)) == ["pmessage [-+]sdown -sdown slave n3:9003 n3 9003 @ mymaster n2 9002"]
-    assert after(view(3)) == ["message +switch-master mymaster n2 9002 n3 9003"]
-    assert after(view(2, count=2, voters=(2, 1)))[1].endswith("mymaster n3 9003 n2 9002")
+    assert after(view(1)) == ["pmessage [-+]sdown -sdown slave n3:9003 n3 9003 @ mymaster n1 9001"]
+    assert after(view(3)) == after(view(1), SWITCH_DELAY_S) == [], "it has changed back"
+
+    send.raw("UNSUBSCRIBE")
+    assert after(view(3)) == []
+    send.raw("SUBSCRIBE +switch-master")
+    assert after(view(3), SWITCH_DELAY_S) == [], "it has subscribed after the change"
+
+    without_3 = view(2, count=2, voters=(2, 1))
+    assert after(without_3, SWITCH_DELAY_S)[1].endswith("mymaster n3 9003 n2 9002")
