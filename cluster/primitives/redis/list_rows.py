@@ -2,18 +2,30 @@
 
 Pushes leave a gap between positions, so that an insertion rarely moves other elements. The head
 has, for each side, the position of the end and the number of *even* elements: those that follow
-each other from that end with the full gap. Their positions are computed; others take a walk.
+each other from that end with the full gap. Their positions are computed; others take a walk,
+which `list_marks.py` shortens.
 """
 
 from __future__ import annotations
 
+from array import array
 from struct import Struct
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.kept import LIST
 from cluster.primitives.redis.collection import HEAD_BYTES, Collection, begin_with, end_with
 from cluster.primitives.redis.limits import WRITE_COST
+from cluster.primitives.redis.list_marks import (
+    GAP,
+    RUNS_MAX,
+    Marks,
+    Run,
+    clipped,
+    marks_of,
+    nearest,
+)
 from cluster.primitives.redis.replies import CommandError
 
 if TYPE_CHECKING:
@@ -29,14 +41,18 @@ LEFT: Final = 0
 RIGHT: Final = 1
 """The sides. Index 0 is at the left."""
 
-GAP: Final = 1 << 20
+MARKED_MIN = 1024
+"""A shorter list gets no marks."""
+_DELETED_MAX: Final = 100_000
+"""A trim that would delete more rows, and more than it keeps, copies the others instead."""
 POSITION_MAX: Final = (1 << 63) - 1
 _OUTWARDS: Final = [-GAP, GAP]
 _PLACE: Final = Struct(">?q")  # The sign comes first, so that places sort as positions do.
 _ENDS: Final = Struct("<qqQQ")
 _pack_place: Final = _PLACE.pack
 _pack_ends: Final = _ENDS.pack
-_unpack_ends: Final = _ENDS.unpack
+_unpack_ends: Final = _ENDS.unpack_from
+_ENDS_BYTES: Final = 32
 _FIRST_PLACE: Final[bytes] = _pack_place(True, 0)
 _FIRST_ENDS: Final[bytes] = _pack_ends(0, 0, 1, 1)
 _COUNT_OF_ONE: Final = (1).to_bytes(8, "little")
@@ -63,10 +79,24 @@ def take_from(db: Database, key: bytes, record: Record, side: int) -> bytes:
     return ListRows(db, key, record).take(side)
 
 
+class Removal:
+    """Elements that a command will remove. It keeps eight bytes of each."""
+
+    __slots__ = ("nbytes", "positions")
+
+    def __init__(self) -> None:
+        self.positions: array[int] = array("q")
+        self.nbytes = 0
+
+    def add(self, item: Item) -> None:
+        self.positions.append(item[0])
+        self.nbytes += len(item[1])
+
+
 class ListRows(Collection):
     """Methods that read spend elements and bytes; `push` leaves that to `afford`."""
 
-    __slots__ = ("_ends", "_even")
+    __slots__ = ("_ends", "_even", "_marks")
 
     def __init__(self, db: Database, key: bytes, record: Record | None) -> None:
         """Without a `record`, it is a new one that replaces whatever the key holds."""
@@ -74,33 +104,52 @@ class ListRows(Collection):
         fields: tuple[int, int, int, int] = _unpack_ends(self.extra) if self.extra else (0, 0, 0, 0)
         self._ends = [fields[0], fields[1]]
         self._even = [fields[2], fields[3]]
+        self._marks = Marks(self.extra[_ENDS_BYTES:]) if len(self.extra) > _ENDS_BYTES else None
 
     def save(self) -> None:
         if self.count:
             ends, even = self._ends, self._even
             self.extra = _pack_ends(ends[LEFT], ends[RIGHT], even[LEFT], even[RIGHT])
+            if self._marks is not None and even[LEFT] < self.count:
+                self.extra += self._marks.pack()
         super().save()
 
     # --- reading ---
 
     def elements(self, first: int, last: int) -> list[bytes]:
         """Those from index `first` to `last`, both included; none if `first` is greater."""
-        return [item[1] for item in self.items(first, last)]
+        side, items = self.between(first, last)
+        found = [item[1] for item in items]
+        if side == RIGHT:
+            found.reverse()
+        return found
 
-    def items(self, first: int, last: int) -> list[Item]:
-        """Walks from the nearest even element."""
+    def between(self, first: int, last: int) -> tuple[int, Iterator[Item]]:
+        """The same with their positions, and the side from which they come: that where the nearest
+        known position is."""
         if first > last:
-            return []
+            return LEFT, iter(())
         assert first >= 0, "the index is before the list"
         assert last < self.count, "the index is behind the list"
-        count, behind = last - first + 1, self.count - 1 - last
-        if _uneven(first, self._even[LEFT]) <= _uneven(behind, self._even[RIGHT]):
-            return self._read(LEFT, first, count)
-        return self._read(RIGHT, behind, count)[::-1]
+        before, behind = self._nearest(LEFT, first), self._nearest(RIGHT, self.count - 1 - last)
+        if self._marks is not None and before[0] and behind[0]:
+            runs = self._runs()
+            before = nearest(runs, first, is_behind=False)
+            behind = nearest(runs, last, is_behind=True)
+        if before[0] <= behind[0]:
+            return LEFT, self._read(LEFT, before[1], before[0], last - first + 1)
+        return RIGHT, self._read(RIGHT, behind[1], behind[0], last - first + 1)
 
-    def peek(self, side: int, count: int) -> list[Item]:
+    def outermost(self, side: int) -> Item:
+        """Of a list that has an element."""
+        self.db.spend(1, 0)
+        return self._item_at(self._ends[side])
+
+    def peek(self, side: int, count: int) -> Iterator[Item]:
         """At most so many from one end, the outermost first."""
-        return self._read(side, 0, min(count, self.count)) if count and self.count else []
+        if not count or not self.count:
+            return iter(())
+        return self._read(side, self._ends[side], 0, min(count, self.count))
 
     def walk(self, side: int) -> Iterator[Item]:
         """All, beginning at this end."""
@@ -108,21 +157,32 @@ class ListRows(Collection):
             self.db.spend(1, 0)
             yield item
 
-    def _read(self, side: int, distance: int, count: int) -> list[Item]:
-        skipped = _uneven(distance, self._even[side])
+    def _nearest(self, side: int, distance: int) -> tuple[int, int]:
+        """The steps from the last even element to the one at this distance from the same end, and
+        the position where they begin."""
+        skipped = max(0, distance - self._even[side] + 1)
+        return skipped, self._ends[side] - _OUTWARDS[side] * (distance - skipped)
+
+    def _runs(self) -> list[Run]:
+        """All that are known, in order."""
+        left, right = self._even[LEFT], self.count - self._even[RIGHT]
+        last = (right, self._ends[RIGHT] - GAP * (self._even[RIGHT] - 1), self._even[RIGHT])
+        middle = [] if self._marks is None else clipped(self._marks.runs(), left, right)
+        return [(0, self._ends[LEFT], left), *middle, *clipped([last], left, self.count)]
+
+    def _read(self, side: int, start: int, skipped: int, count: int) -> Iterator[Item]:
         self.db.spend(skipped + count, 0)
-        start = self._ends[side] - _OUTWARDS[side] * (distance - skipped)
         if skipped + count == 1:
-            return [self._item_at(start)]
-        found: list[Item] = []
+            yield self._item_at(start)
+            return
         for item in self._walk(side, start):
             if skipped:
                 skipped -= 1
                 continue
-            found.append(item)
-            if len(found) == count:
-                break
-        return found
+            yield item
+            count -= 1
+            if not count:
+                return
 
     def _item_at(self, position: int) -> Item:
         return position, self._element_at(_place_of(position))
@@ -157,7 +217,10 @@ class ListRows(Collection):
         if not self.count:
             self._ends[side], self._ends[1 - side] = -_OUTWARDS[side], 0
             self._even[LEFT] = self._even[RIGHT] = 0
+        if self._marks is not None and side == LEFT:
+            self._marks.move_ends(-len(elements), self.count + len(elements))
         for element in elements:
+            self.db.step()
             self._ends[side] += _OUTWARDS[side]
             self.put(_place_of(self._ends[side]), element, is_new=True)
             self.nbytes += len(element)
@@ -169,9 +232,18 @@ class ListRows(Collection):
         self.put(_place_of(item[0]), element, is_new=False)
         self.nbytes += len(element) - len(item[1])
 
-    def pop(self, side: int, items: list[Item]) -> None:
+    def pop(self, side: int, removal: Removal) -> None:
         """Removes what `peek` has returned."""
-        self.remove(items, side, 0, len(items))
+        count = len(removal.positions)
+        if count:
+            self._delete_all(removal)
+            self._close_end(side, count)
+
+    def pop_one(self, side: int, element: bytes) -> None:
+        """Removes what `outermost` has returned."""
+        self.delete(_place_of(self._ends[side]))
+        self.nbytes -= len(element)
+        self._close_end(side, 1)
 
     def take(self, side: int) -> bytes:
         """Removes the outermost element of a list that has one, and saves."""
@@ -180,21 +252,68 @@ class ListRows(Collection):
         element = self._element_at(place)
         self.delete(place)
         self.nbytes -= len(element)
-        self._close_gap(1, side, 0, 1)
+        self._close_end(side, 1)
         self.save()
         return element
 
-    def remove(self, items: list[Item], side: int, before: int, span: int) -> None:
-        """Removes items that lie among `span` elements, which follow `before` from this side."""
-        if not items:
-            return
-        for position, element in items:
+    def remove_equal(self, side: int, element: bytes, most: int) -> int:
+        """Removes so many occurrences from this side, or with 0 all; returns their number."""
+        removal, passed = Removal(), 0
+        first = last = removed = 0
+        stride = max(MARKED_MIN, self.count // RUNS_MAX)
+        samples: list[tuple[int, int]] = []
+        """Some elements that stay: how many others precede them, and their positions."""
+        for item in self.walk(side):
+            if item[1] != element:
+                passed += 1
+                if not passed % stride:
+                    samples.append((passed - 1, item[0]))
+                continue
+            first, last = first if removed else passed, passed + removed
+            removal.add(item)
+            removed += 1
+            if removed == most:
+                break
+        if removed:
+            span = last - first + 1
+            runs = self._runs_around(
+                first if side == LEFT else self.count - 1 - last, span, -removed
+            )
+            self._delete_all(removal)
+            self._close_gap(removed, side, first, span)
+            for distance, position in samples:
+                if runs and first <= distance < first + span - removed:
+                    runs.append(
+                        (distance if side == LEFT else self.count - 1 - distance, position, 1)
+                    )
+            self._mark(runs)
+        return removed
+
+    def _delete_all(self, removal: Removal) -> None:
+        for position in removal.positions:
+            self.db.step()
             self.delete(_place_of(position))
-            self.nbytes -= len(element)
-        self._close_gap(len(items), side, before, span)
+        self.nbytes -= removal.nbytes
+
+    def _runs_around(self, first: int, span: int, gained: int) -> list[Run]:
+        """The runs that will be left when `span` elements from index `first` on have changed."""
+        if self.count < MARKED_MIN or self.db.level < LARGE_REDIS:
+            return []
+        runs = self._runs()
+        return clipped(runs, 0, first) + clipped(runs, first + span, self.count, gained)
+
+    def _mark(self, runs: list[Run]) -> None:
+        end = self.count - self._even[RIGHT]
+        self._marks = marks_of(sorted(runs), self._even[LEFT], end) if runs else None
+
+    def _close_end(self, side: int, removed: int) -> None:
+        if self._marks is not None:
+            self._marks.move_ends(removed if side == LEFT else 0, self.count - removed)
+        self._close_gap(removed, side, 0, removed)
 
     def _close_gap(self, removed: int, side: int, before: int, span: int) -> None:
-        """Corrects the head after rows were deleted as in `remove`."""
+        """Corrects the head after rows were deleted that lay among `span` elements, which follow
+        `before` from this side."""
         behind = self.count - before - span
         self.count -= removed
         if not self.count:
@@ -211,7 +330,7 @@ class ListRows(Collection):
                 self._ends[end] = next(self._walk(end, self._ends[end]))[0]
         self._settle()
 
-    def insert(self, before: list[int], element: bytes) -> None:
+    def insert(self, before: array[int], element: bytes) -> None:
         """Adds an element behind those at the positions `before`, which begin at the left end.
 
         If the gap is used up, the nearest of them are spread out. So the work is at most that of
@@ -232,6 +351,7 @@ class ListRows(Collection):
         moved = [self._item_at(position) for position in before[index - moves :]]
         elements = [*[item[1] for item in moved], element]
         self.db.spend(0, WRITE_COST * sum([len(each) for each in elements]))
+        runs = self._runs_around(index - moves, moves, 1)
         for item in moved:
             self.delete(_place_of(item[0]))
         start = right - step * len(elements)
@@ -245,6 +365,7 @@ class ListRows(Collection):
         self.count += 1
         self.nbytes += len(element)
         self._settle()
+        self._mark(runs)
 
     def trim(self, first: int, last: int) -> None:
         """Keeps the indexes from `first` to `last`, and saves. If those are few, they are copied
@@ -252,19 +373,29 @@ class ListRows(Collection):
         kept = last - first + 1
         if kept <= 0:
             self.db.delete(self.key)
-        elif self.count - kept > min(WRITE_COST * kept, self.db.limits.elements):
+        elif self._is_copy_cheaper(kept):
             elements = self.elements(first, last)
-            self.db.spend(0, WRITE_COST * sum([len(element) for element in elements]))
+            self.db.spend(0, WRITE_COST * sum(map(len, elements)))
             fresh = ListRows(self.db, self.key, None)
             fresh.expires_at_ms = self.expires_at_ms
             fresh.push(RIGHT, elements)
             fresh.save()
         else:
-            left, right = self.peek(LEFT, first), self.peek(RIGHT, self.count - 1 - last)
+            left, right = Removal(), Removal()
+            for item in self.peek(LEFT, first):
+                left.add(item)
+            for item in self.peek(RIGHT, self.count - 1 - last):
+                right.add(item)
             self.pop(LEFT, left)
             self.pop(RIGHT, right)
             self._is_changed = True  # WATCH notices even a trim that removes nothing.
             self.save()
+
+    def _is_copy_cheaper(self, kept: int) -> bool:
+        removed, limits = self.count - kept, self.db.limits
+        if removed > min(WRITE_COST * kept, limits.elements):
+            return True
+        return removed > max(kept, _DELETED_MAX) and WRITE_COST * self.nbytes <= limits.read_bytes
 
     def _check_room(self, side: int, count: int) -> None:
         if abs(self._ends[side] + _OUTWARDS[side] * count) > POSITION_MAX:
@@ -274,11 +405,6 @@ class ListRows(Collection):
         """What is even from one end to the other is so from both."""
         if max(self._even[LEFT], self._even[RIGHT]) >= self.count:
             self._even[LEFT] = self._even[RIGHT] = self.count
-
-
-def _uneven(distance: int, even: int) -> int:
-    """The steps from the last even element to the one at this distance from the same end."""
-    return max(0, distance - even + 1)
 
 
 def _place_of(position: int) -> bytes:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from array import array as typed_array
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import SCRIPTS
+from cluster.levels import LARGE_REDIS, SCRIPTS
 from cluster.primitives.redis.command import Command
 from cluster.primitives.redis.limits import WRITE_COST
-from cluster.primitives.redis.list_rows import LEFT, RIGHT, ListRows, open_list, push_first
+from cluster.primitives.redis.list_rows import LEFT, RIGHT, ListRows, Removal, open_list, push_first
 from cluster.primitives.redis.numbers import at_least, to_int
 from cluster.primitives.redis.replies import (
     OK,
@@ -17,13 +18,12 @@ from cluster.primitives.redis.replies import (
     CommandError,
     array,
     bulk,
-    bulks,
     integer,
     null,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 _FRAME_BYTES: Final = 12
 """At most what RESP adds to an element."""
+_PIECE_ELEMENTS: Final = 1024
 _ZERO_RANK: Final = (
     "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use"
     " negative to start from the end of the list"
@@ -42,9 +43,38 @@ def side_of(name: bytes) -> int:
     return LEFT if name[0] in b"Ll" else RIGHT
 
 
-def elements_reply(db: Database, items: list[Item]) -> bytes:
-    db.check_reply(sum([len(item[1]) + _FRAME_BYTES for item in items]))
-    return bulks([item[1] for item in items])
+def _elements_reply(
+    db: Database, items: Iterator[Item], side: int = LEFT, removal: Removal | None = None
+) -> bytes:
+    """For items that come from this side. It joins them in pieces, which take less memory than a
+    million objects."""
+    pieces: list[bytes] = []
+    piece: list[bytes] = []
+    count = nbytes = 0
+    for item in items:
+        count += 1
+        nbytes += len(item[1]) + _FRAME_BYTES
+        if nbytes > db.limits.reply_bytes:
+            if db.level >= LARGE_REDIS:
+                break
+            continue  # Earlier levels counted the work of all elements.
+        if removal is not None:
+            removal.add(item)
+        piece.append(bulk(item[1]))
+        if len(piece) == _PIECE_ELEMENTS:
+            pieces.append(b"".join(piece if side == LEFT else piece[::-1]))
+            piece = []
+    db.check_reply(nbytes)
+    pieces.append(b"".join(piece if side == LEFT else piece[::-1]))
+    return b"".join([b"*%d\r\n" % count, *(pieces if side == LEFT else pieces[::-1])])
+
+
+def pop_several(rows: ListRows, side: int, count: int) -> bytes:
+    removal = Removal()
+    reply = _elements_reply(rows.db, rows.peek(side, count), LEFT, removal)
+    rows.pop(side, removal)
+    rows.save()
+    return reply
 
 
 def _push(db: Database, words: Words) -> bytes:
@@ -76,7 +106,8 @@ def _open_range(db: Database, words: Words) -> tuple[ListRows, int, int]:
 
 def _lrange(db: Database, words: Words) -> bytes:
     rows, first, last = _open_range(db, words)
-    return elements_reply(db, rows.items(first, last))
+    side, items = rows.between(first, last)
+    return _elements_reply(db, items, side)
 
 
 def _ltrim(db: Database, words: Words) -> bytes:
@@ -89,7 +120,7 @@ def _item_at(rows: ListRows, text: bytes) -> Item | None:
     index = to_int(text)
     if not -rows.count <= index < rows.count:
         return None
-    return rows.items(index % rows.count, index % rows.count)[0]
+    return next(rows.between(index % rows.count, index % rows.count)[1])
 
 
 def _lindex(db: Database, words: Words) -> bytes:
@@ -118,14 +149,16 @@ def _linsert(db: Database, words: Words) -> bytes:
     rows = open_list(db, words[1])
     if not rows.count:
         return ZERO
-    passed: list[int] = []
+    passed: typed_array[int] = typed_array("q")
     for position, element in rows.walk(LEFT):
         passed.append(position)
         if element == words[3]:
             break
     else:
         return integer(-1)
-    rows.insert(passed if where == b"AFTER" else passed[:-1], words[4])
+    if where == b"BEFORE":
+        passed.pop()
+    rows.insert(passed, words[4])
     rows.save()
     return integer(rows.count)
 
@@ -133,17 +166,9 @@ def _linsert(db: Database, words: Words) -> bytes:
 def _lrem(db: Database, words: Words) -> bytes:
     most = to_int(words[2])
     rows, side = open_list(db, words[1]), RIGHT if most < 0 else LEFT
-    found: list[Item] = []
-    first = last = 0
-    for distance, item in enumerate(rows.walk(side)):
-        if item[1] == words[3]:
-            first, last = first if found else distance, distance
-            found.append((item[0], words[3]))
-            if len(found) == abs(most):
-                break
-    rows.remove(found, side, first, last - first + 1)
+    removed = rows.remove_equal(side, words[3], abs(most))
     rows.save()
-    return integer(len(found))
+    return integer(removed)
 
 
 def _lpos(db: Database, words: Words) -> bytes:

@@ -13,7 +13,7 @@ from cluster.levels import SCRIPTS
 from cluster.primitives.kv.kept import LIST, ZSET
 from cluster.primitives.redis.command import NO_KEYS, ONE_KEY, TWO_KEYS, Command, Wait, counted_keys
 from cluster.primitives.redis.list_rows import LEFT, RIGHT, ListRows, open_list, take_from
-from cluster.primitives.redis.lists import elements_reply, side_of
+from cluster.primitives.redis.lists import pop_several, side_of
 from cluster.primitives.redis.numbers import at_least, to_float
 from cluster.primitives.redis.replies import (
     SYNTAX,
@@ -75,12 +75,7 @@ def _pop(db: Database, words: Words) -> bytes:
         return null_array(db.resp3) if has_count else null(db.resp3)
     if not has_count:
         return bulk(take_from(db, words[1], record, side))
-    rows = ListRows(db, words[1], record)
-    items = rows.peek(side, count)
-    reply = elements_reply(db, items)
-    rows.pop(side, items)
-    rows.save()
-    return reply
+    return pop_several(ListRows(db, words[1], record), side, count)
 
 
 # --- from one list to another ---
@@ -100,10 +95,9 @@ def _move(db: Database, words: Words) -> bytes:
     if not source.count:
         return null(db.resp3)
     target = source if words[2] == words[1] else open_list(db, words[2])
-    items = source.peek(taken, 1)
-    element = items[0][1]
+    element = source.outermost(taken)[1]
     target.afford(given, [element])
-    source.pop(taken, items)
+    source.pop_one(taken, element)
     target.push(given, [element])
     target.save()
     if target is source:  # The list has not grown, but has an element for the next who waits.
@@ -186,13 +180,7 @@ def _pop_first(db: Database, words: Words) -> bytes:
 def _from_list(db: Database, key: bytes, pop: _Pop) -> list[bytes]:
     """What follows the key in the reply."""
     rows = open_list(db, key)
-    if not rows.count:
-        return []
-    items = rows.peek(pop.side, pop.count)
-    reply = elements_reply(db, items)
-    rows.pop(pop.side, items)
-    rows.save()
-    return [reply]
+    return [pop_several(rows, pop.side, pop.count)] if rows.count else []
 
 
 def _from_zset(db: Database, key: bytes, pop: _Pop) -> list[bytes]:

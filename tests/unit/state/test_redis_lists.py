@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.redis import list_rows, lists, running
 from cluster.primitives.redis.database import Database
@@ -12,6 +13,7 @@ from cluster.primitives.redis.replies import CommandError
 from cluster.state.store import Table
 from flo.wire.messages.redis import TAGGED
 from tests.support.builds import interpreted_only
+from tests.unit.state.helpers import Bench
 from tests.unit.state.redis_bench import DATABASE, PREFIX, RedisBench, redis, words_of
 
 
@@ -71,6 +73,62 @@ def test_any_changes_keep_order_indexes_and_bytes(bench, seed):
         head = keyspace.get(txn, PREFIX + b"l").head
     assert int.from_bytes(head[16:24], "little") == sum(map(len, model))
     bench.audit()
+
+
+@interpreted_only("it lowers a limit")
+@pytest.mark.parametrize("seed", range(3))
+def test_marks_stay_true_under_any_changes(bench, monkeypatch, seed):
+    monkeypatch.setattr(list_rows, "MARKED_MIN", 3)
+    rng, model, marked = Random(seed), [], 0
+    for _ in range(500):
+        if len(model) < 60:
+            more = [b"%d" % rng.randrange(30) for _ in range(150)]
+            bench(["RPUSH", "l", *more])
+            model += more
+        old, count = rng.choice(model), rng.randrange(40)
+        way = rng.randrange(12)
+        if way == 0:
+            bench(["LREM", "l", rng.choice((0, -999)), old])
+            model[:] = [each for each in model if each != old]
+        elif way == 1:  # The pushes use the positions of the pops again.
+            bench.run(redis(f"LPOP l {count}", "LMOVE l l RIGHT LEFT", "LPUSH l 7 7 7"))
+            model[:] = [b"7"] * 3 + model[-1:] + model[count:-1]
+        elif way == 2:
+            bench.run(redis(f"RPOP l {count + 1}", "RPUSH l 7 7 7"))
+            model[-count - 1 :] = [b"7"] * 3
+        else:
+            bench(changed(rng, model))
+        with bench.read() as txn:
+            db = Database(txn, DATABASE, TAGGED, 0, 0)
+            rows = list_rows.open_list(db, b"l")
+            marked += rows._marks is not None
+            for first in rng.sample(range(len(model)), min(len(model), 8)):
+                assert rows.elements(first, min(first + 1, len(model) - 1)) == model[first:][:2]
+    assert marked > 250
+    assert bench("LRANGE l 0 -1") == model
+
+
+def test_an_index_stays_near_after_changes_in_the_middle(bench):
+    model = [b"x" if number % 97 == 5 else b"%d" % number for number in range(6000)]
+    bench(["RPUSH", "l", *model])
+    bench.run(redis("LREM l 1 300", "LREM l -1 5700", "LINSERT l AFTER 3000 new", "LPOP l 400"))
+    assert [work_of(bench, f"LINDEX l {at}") for at in (1000, 2599, 2601, 5000)] == [1] * 4
+    bench("LREM l 0 x")
+    assert max(work_of(bench, f"LINDEX l {at}") for at in range(0, 5500, 250)) <= 513
+    model = [each for each in model[401:] if each not in (b"x", b"5700")]
+    model.insert(model.index(b"3000") + 1, b"new")
+    assert bench("LRANGE l 0 -1") == model
+    assert bench("LRANGE l 2500 -1") == model[2500:]
+
+
+def test_a_list_gets_no_marks_below_their_level():
+    bench = Bench()
+    bench.rise(LARGE_REDIS - 1)
+    bench.run(redis(["RPUSH", "l", *range(2000)], "LREM l 1 10", "LREM l -1 1990"))
+    with bench.read() as txn:
+        assert len(keyspace.get(txn, PREFIX + b"l").head) == 56
+    bench.rise()
+    assert bench.one(redis("LREM l 1 1000", "LINDEX l 1000"))[2] == (b":1\r\n", b"$4\r\n1002\r\n")
 
 
 @pytest.mark.parametrize("where", ["BEFORE", "AFTER"])
