@@ -83,10 +83,12 @@ class _Claim:
         if moves:
             entries.move_cursor(self._named, self._group, self.cursor)
         for of, entry in self.gone.items():
+            self._named.db.step(2)
             work.drop(of, entry)
         if self._counts:
             entries.greet(work, self._consumer)
         for of, count in self._counts.items():
+            self._named.db.step(4)
             work.group.may_lead = work.group.may_lead or of > work.group.cursor
             entries.assign(work, of, self._consumer, count, self.delivered_ms)
         work.finish()
@@ -98,6 +100,7 @@ def xclaim(db: Database, words: Words) -> bytes:
     db.spend(len(words) - 5, 0)
     ids: list[Id] = []
     for text in words[5:]:
+        db.step(2)
         found = find_id(text)
         if found is None:
             break
@@ -106,6 +109,7 @@ def xclaim(db: Database, words: Words) -> bytes:
     is_forced = _read_options(claim, words[5 + len(ids) :], db.now_ms)
     prefix = named.prefix(group)
     for of in ids:
+        db.step()
         entry = rows.find_entry(db.txn, rows.entry_key(prefix, of))
         if entry is not None or is_forced:
             claim.offer(of, entry)

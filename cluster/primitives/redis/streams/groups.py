@@ -31,6 +31,7 @@ from cluster.primitives.redis.streams.ids import (
     to_bound,
     to_end,
     to_id,
+    to_ids,
     to_start,
 )
 from cluster.primitives.redis.streams.named import find_stream, make_stream
@@ -38,10 +39,11 @@ from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, stream_name, topic
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
-    from cluster.primitives.group.rows import Group
+    from cluster.primitives.group.rows import Entry, Group
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.streams.named import Named
+    from cluster.primitives.stream.rows import Id
 
 _NO_KEY: Final = (
     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use"
@@ -155,6 +157,7 @@ def delete_consumer(db: Database, words: Words) -> bytes:
     pending = list(entries.scan_pending(named, group, FIRST_ID, words[4]))
     work = named.work(words[3], group)
     for of, entry in pending:
+        db.step(2)
         work.drop(of, entry)
     work.set_joined(words[4], joined=False)
     work.finish()
@@ -168,14 +171,16 @@ def xack(db: Database, words: Words) -> bytes:
         return ZERO
     db.spend(len(words) - 3, 0)
     prefix = named.prefix(group)
-    found = {
-        of: rows.find_entry(db.txn, rows.entry_key(prefix, of))
-        for of in [to_id(text) for text in words[3:]]
-    }
-    pending = [(of, entry) for of, entry in found.items() if entry is not None]
+    pending: dict[Id, Entry] = {}
+    for of in to_ids(db, words[3:]):
+        db.step()
+        entry = rows.find_entry(db.txn, rows.entry_key(prefix, of))
+        if entry is not None:
+            pending[of] = entry
     if pending:
         work = named.work(words[2], group)
-        for of, entry in pending:
+        for of, entry in pending.items():
+            db.step(2)
             work.drop(of, entry)
         work.finish()
     return integer(len(pending))

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.replies import CommandError, bulk
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, Id, next_id, previous_id
 from flo.wire.messages.export import IMPORT_NUMBER_MAX
+
+if TYPE_CHECKING:
+    from cluster.primitives.redis.command import Words
+    from cluster.primitives.redis.database import Database
 
 INVALID: Final = "ERR Invalid stream ID specified as stream command argument"
 MS_MAX: Final = IMPORT_NUMBER_MAX - 1
@@ -35,6 +39,14 @@ def to_id(text: bytes, sequence: int = 0) -> Id:
     if found is None:
         raise CommandError(INVALID)
     return found
+
+
+def to_ids(db: Database, texts: Words) -> list[Id]:
+    ids: list[Id] = []
+    for text in texts:
+        db.step(2)
+        ids.append(to_id(text))
+    return ids
 
 
 def to_bound(text: bytes, sequence: int = 0) -> Id:

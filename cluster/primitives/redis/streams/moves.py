@@ -65,17 +65,19 @@ def copy_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) 
     stream.stream_id = open_stream(context, full).stream_id
     put_key(context, full, stream, expires_at_ms)
     for row in records:
+        db.step()
         put_record(context.txn, stream, row)
     if stream.deleted:
         copy_gaps(context.txn, named.stream, stream)
     set_age_timer(context, stream)
     for at, (name, group) in enumerate(groups):
         work = open_group(context, db.namespace, stream_name(full), name)
-        _copy_group(work, group, members[at], pending[at])
+        _copy_group(db, work, group, members[at], pending[at])
     context.touch(topic_of(full), EVERYBODY)
 
 
 def _copy_group(
+    db: Database,
     work: GroupWork,
     source: Group,
     members: list[tuple[bytes, Member]],
@@ -90,5 +92,6 @@ def _copy_group(
         work.set_joined(consumer, joined=member.joined)
         work.saw(consumer, member.seen_ms)
     for of, entry in pending:
+        db.step(2)
         work.restore(of, entry)
     work.finish()

@@ -20,7 +20,14 @@ from cluster.primitives.redis.replies import (
     null_array,
     wrong_arity,
 )
-from cluster.primitives.redis.streams.ids import check_stored, id_reply, to_end, to_id, to_start
+from cluster.primitives.redis.streams.ids import (
+    check_stored,
+    id_reply,
+    to_end,
+    to_id,
+    to_ids,
+    to_start,
+)
 from cluster.primitives.redis.streams.named import (
     check_not_engine,
     find_stream,
@@ -204,7 +211,7 @@ def xdel(db: Database, words: Words) -> bytes:
     if named is None:
         return ZERO
     db.spend(len(words) - 2, 0)
-    ids = [to_id(text) for text in words[2:]]
+    ids = to_ids(db, words[2:])
     if db.level >= LARGE_REDIS and not is_engine(db, words[1]):
         count = _delete(named, ids)
     else:
