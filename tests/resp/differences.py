@@ -44,6 +44,7 @@ DIFFERENCES = {
     ],
     "PFCOUNT is a read, so it does not store its count in the value": [
         ("PFADD p a; PFCOUNT p; GETBIT p 120", ":1"),
+        ("EVAL_RO \"return redis.call('pfcount', 'p')\" 0", ":0"),
         ("PFADD p a; WATCH p; PFCOUNT p; MULTI; EXEC", "*0"),
     ],
     "a search finds all members in its area, also those on the edge of the map": [

@@ -25,7 +25,7 @@ _CALLED = [
     *("HSET hash member value", "HMGET hash member [member]", "HINCRBY hash member integer"),
     *("SADD set member [member]", "SMISMEMBER set member [member]", "SCARD set"),
     *[form for form in grammar_bitmaps.AREA.forms if "OVERFLOW" not in form],
-    *("PFADD sketch value [value]", "PFCOUNT sketch [sketch]", "PFMERGE sketch [sketch]"),
+    *("PFADD sketch value [value]", "PFMERGE sketch [sketch]"),
     *(
         "GEOADD places longitude latitude member",
         "GEOPOS places member",

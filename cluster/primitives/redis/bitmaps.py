@@ -232,16 +232,17 @@ def _fields(db: Database, words: Words) -> list[_Field]:
 
 def _bitfield(db: Database, words: Words) -> bytes:
     fields = _fields(db, words)
-    bits = max([each.offset + each.width for each in fields if each.operation != b"GET"], default=0)
+    ends = [each.offset + each.width for each in db.each(fields) if each.operation != b"GET"]
+    bits = max(ends, default=0)
     if bits and words[0].upper() == b"BITFIELD_RO":
         raise CommandError("ERR BITFIELD_RO only supports the GET subcommand")
     record = db.string(words[1])
     value = _value(record)
     if not bits:
-        return array([integer(_number_in(value, field)) for field in fields])
+        return array([integer(_number_in(value, field)) for field in db.each(fields)])
     changed, replies = _widened(db, value, bits), list[bytes]()
     is_changed = len(changed) > len(value)
-    for field in fields:
+    for field in db.each(fields):
         old = _number_in(changed, field)
         new = old if field.operation == b"GET" else field.result(old)
         if new is None:

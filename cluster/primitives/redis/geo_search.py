@@ -130,13 +130,13 @@ class _Search:
             raise CommandError("ERR the ANY argument requires COUNT argument")
 
     def run(self) -> list[_Found]:
-        takes_any = b"ANY" in self.given
+        db, takes_any = self.zset.db, b"ANY" in self.given
         found = list(islice(self._inside(), self.count if takes_any else None))
         if not self.order and (takes_any or not self.count):
             return found
-        distances = [each.distance for each in found]
-        order = order_of(self.zset.db, distances, back=self.order == b"DESC")
-        return [found[index] for index in order[: self.count or None]]
+        distances = [each.distance for each in db.each(found)]
+        order = order_of(db, distances, back=self.order == b"DESC")
+        return [found[index] for index in db.each(order[: self.count or None])]
 
     def _inside(self) -> Iterator[_Found]:
         """In the order of their scores."""
@@ -161,11 +161,10 @@ def _search(db: Database, words: Words) -> bytes:
     found = search.run()
     if search.target is None:
         return _reply(db, found, search.given)
-    db.spend(0, WRITE_COST * sum([SCORE_BYTES + len(each.member) for each in found]))
+    db.spend(0, WRITE_COST * sum([SCORE_BYTES + len(each.member) for each in db.each(found)]))
     db.delete(search.target)
     target = Zset(db, search.target, ZSET, None)
     for each in found:
-        db.step()
         target.add(each.member, each.distance if search.stores_distances else each.score, None)
     target.save()
     return integer(len(found))
@@ -174,8 +173,7 @@ def _search(db: Database, words: Words) -> bytes:
 def _reply(db: Database, found: list[_Found], options: set[bytes]) -> bytes:
     items: list[bytes] = []
     nbytes = 0
-    for each in found:
-        db.step()
+    for each in db.each(found):
         parts = [bulk(each.member)]
         if b"WITHDIST" in options:
             parts.append(distance_reply(each.distance))

@@ -29,8 +29,10 @@ _ALPHA: Final = 0.7213475204444817
 _BLOCK_BYTES: Final = 1 << 14
 _HASH_COST: Final = 24
 """Hashing a byte counts as reading so many."""
-_REGISTERS_COST: Final = 32
-"""Decoding or counting all registers takes as long as so many elements."""
+_REGISTERS_COST: Final = 128 << 10
+"""Decoding and counting all registers counts as reading so many bytes."""
+_RUN_COST: Final = 1024
+"""The same for encoding a byte of a sparse value."""
 
 
 def _hash(db: Database, element: bytes) -> int:
@@ -107,7 +109,7 @@ def _union(db: Database, keys: Words) -> tuple[int, bool]:
     registers, is_sparse = 0, True
     for key in keys:
         record = _open(db, key)
-        db.spend(1 if record is None else _REGISTERS_COST, 0)
+        db.spend(1, 0 if record is None else _REGISTERS_COST)
         if record is not None:
             registers = hll_format.maxima(registers, hll_format.registers_of(record.value))
             is_sparse = is_sparse and not hll_format.is_dense(record.value)
@@ -141,7 +143,7 @@ def _pfcount(db: Database, words: Words) -> bytes:
 def _pfmerge(db: Database, words: Words) -> bytes:
     registers, is_sparse = _union(db, words[1:])
     value = hll_format.encode(registers, may_be_sparse=is_sparse)
-    db.spend(_REGISTERS_COST if hll_format.is_dense(value) else len(value) // 2, 0)
+    db.spend(0, _REGISTERS_COST if hll_format.is_dense(value) else _RUN_COST * len(value))
     _save(db, words[1], db.find(words[1]), value)
     return OK
 

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.redis.database import Database
 
-RUN_MAX: Final = 8192
+RUN_MAX: Final = 4096
 
 
 def order_of(
@@ -24,8 +24,5 @@ def order_of(
         db.step(len(runs[-1]))
     if len(runs) == 1:
         return runs[0]
-    order: list[int] = []
-    for index in merge(*runs, key=weight_of, reverse=back):
-        db.step()
-        order.append(index)
-    return order
+    merged = iter(merge(*runs, key=weight_of, reverse=back))
+    return [next(merged) for _ in db.each(indexes)]

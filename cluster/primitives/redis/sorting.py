@@ -108,18 +108,18 @@ def _in_order(db: Database, elements: list[bytes], options: _Options) -> list[by
     # A set has no order that DESC could turn.
     back = options.back and (options.sorts or options.target is not None)
     if options.sorts and not options.by_bytes:
-        numbers: list[tuple[float, bytes]] = []
-        for element in elements:
-            db.step()
-            numbers.append((_number(element if by is None else by.value(element) or b""), element))
+        numbers = [
+            (_number(element if by is None else by.value(element) or b""), element)
+            for element in db.each(elements)
+        ]
         order = order_of(db, numbers, back=back)
     elif by is None:
         order = order_of(db, elements, back=back)
     else:  # A missing text comes before the empty one.
-        texts = [by.value(element) for element in elements]
+        texts = map(by.value, elements)
         order = order_of(db, [(text is not None, text or b"") for text in texts], back=back)
     end = None if options.limit < 0 else options.offset + options.limit
-    return [elements[index] for index in order[options.offset : end]]
+    return [elements[index] for index in db.each(order[options.offset : end])]
 
 
 def _values(db: Database, elements: list[bytes], gets: list[KeyPattern]) -> Iterator[bytes | None]:
@@ -142,8 +142,8 @@ def _read(db: Database, key: bytes, record: Record | None, part: _Options | None
         zset = Zset(db, key, ZSET, record)
         first, last = (0, zset.count - 1) if part is None else part.indexes(zset.count)
         entries = by_rank(zset, first, last, back=False) if first <= last else []
-        return [entry[SCORE_BYTES:] for entry in entries]
-    return [member for member, _ in Fields(db, key, SET, record).items()]
+        return [entry[SCORE_BYTES:] for entry in db.each(entries)]
+    return [member for member, _ in db.each(Fields(db, key, SET, record).items())]
 
 
 def _number(element: bytes) -> float:
@@ -155,7 +155,7 @@ def _number(element: bytes) -> float:
 
 
 def _store(db: Database, key: bytes, elements: list[bytes]) -> None:
-    db.spend(0, WRITE_COST * sum([len(element) for element in elements]))
+    db.spend(0, WRITE_COST * sum(map(len, elements)))
     db.delete(key)
     if elements:
         target = ListRows(db, key, None)
