@@ -65,7 +65,8 @@ SCRIPT = "return{redis.call('get',KEYS[1]),redis.sha1hex(1),struct.pack('f',1),c
 SHA = sha1(SCRIPT.encode()).hexdigest()
 REDIS_DATA = f"""
     set k 1 ex 3600; hset h a 1; rpush l 1 2; sadd s a; zadd z 1.5 a; xadd x * a 1;
-    xgroup create x g 0; xreadgroup group g c streams x >; script load {SCRIPT}"""
+    xgroup create x g 0; xreadgroup group g c streams x >; script load {SCRIPT};
+    pfadd p a; geoadd places 1 1 a 2 2 b"""
 REDIS_READS = f"""
     get k; mget k h; strlen k; getrange k 0 1; exists k; touch k; type k; object|encoding k;
     memory|usage k; ttl k; pttl k; expiretime k; pexpiretime k; scan 0; keys *; randomkey; dbsize;
@@ -77,6 +78,12 @@ REDIS_READS = f"""
     zrevrangebyscore z 2 0; zrangebylex z - +; zrevrangebylex z + -; zscan z 0; zrandmember z;
     zinter 1 z; zunion 1 z; zdiff 1 z; zintercard 1 z; xlen x; xrange x - +; xrevrange x + -;
     xread streams x 0; xpending x g; xinfo|stream x; xinfo|groups x; xinfo|consumers x g;
+    getbit k 0; bitcount k; bitpos k 1; bitfield_ro k get u8 0; pfcount p; geopos places a;
+    geohash places a; geodist places a b; geosearch places frommember a bybox 1 1 km;
+    georadius_ro places 1 1 1 km; georadiusbymember_ro places a 1 km;
+    role; sentinel|get-master-addr-by-name mymaster; sentinel|master mymaster; sentinel|masters;
+    sentinel|replicas mymaster; sentinel|slaves mymaster; sentinel|sentinels mymaster;
+    sentinel|ckquorum mymaster; sentinel|myid; sentinel|help;
     eval_ro {SCRIPT} 1 k; evalsha_ro {SHA} 1 k; script|exists {SHA}; watch k; unwatch; multi; exec;
     multi; discard; publish c a; spublish c a; subscribe c; unsubscribe c; psubscribe c;
     punsubscribe c; ssubscribe c; sunsubscribe c; pubsub|channels; pubsub|numsub c; pubsub|numpat;
