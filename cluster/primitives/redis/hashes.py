@@ -47,7 +47,7 @@ def _store(fields: Fields, values: dict[bytes, bytes]) -> int:
 def _hset(db: Database, words: Words) -> bytes:
     if len(words) % 2:
         raise CommandError(wrong_arity(words[0].lower().decode()))
-    values = {words[at]: words[at + 1] for at in range(2, len(words), 2)}
+    values = {words[at]: words[at + 1] for at in db.each(range(2, len(words), 2))}
     return integer(_store(open_hash(db, words[1]), values))
 
 

@@ -33,7 +33,7 @@ _NOT_POSITIVE: Final = "ERR value is out of range, must be positive"
 
 def _sadd(db: Database, words: Words) -> bytes:
     members = open_set(db, words[1])
-    added = members.store(dict.fromkeys(words[2:], b""))
+    added = members.store(dict.fromkeys(db.each(words[2:]), b""))
     members.save()
     return integer(added)
 

@@ -13,6 +13,7 @@ local is_late, memory_kb, scale = flo.is_late, flo.memory_kb, flo.scale
 local MEMORY_KB = flo.MEMORY_BYTES_MAX / 1024
 local SMALL_KB, LARGE_KB, HUGE_KB = 32, 512, 2048
 local KB_PER_CHECK = 1024 -- ticks between two checks, times the size of the largest object
+local STEPPED_KB, STEP_KB = 8192, 128
 local CONVERSION_STEP = 2048
 local TICK_COST, CHECK_TAIL = 10, 2 -- instructions of the hook, which Lua counts too
 
@@ -31,8 +32,16 @@ function flo.check_time()
   if is_late() then stop("time") end
 end
 
+-- A million strings take half a second, so a large heap is collected in steps, with rests.
 local function collect()
-  collectgarbage("collect")
+  if gcinfo() < STEPPED_KB then
+    collectgarbage("collect")
+  else
+    while not collectgarbage("step", STEP_KB) do
+      collectgarbage("stop")
+      flo.rest()
+    end
+  end
   collectgarbage("stop")
   return gcinfo()
 end

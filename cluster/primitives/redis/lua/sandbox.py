@@ -128,6 +128,7 @@ class Sandbox:
             b"C_STEPS_MAX": C_STEPS_MAX,
             b"LOG_BYTES_MAX": LOG_BYTES_MAX,
             b"is_late": self._is_late,
+            b"rest": self._rest,
             b"scale": self._scale,
             b"memory_kb": self._memory_kb,
             b"run_command": self._run_command,
@@ -185,7 +186,7 @@ class Sandbox:
         finally:
             self._call = self._dice = None
             if not self.is_broken:
-                self._tidy(False)
+                self._tidy_resting(watch)
         if limit is not None:
             raise _too_much(limit)
         return cast(bytes, reply)
@@ -208,10 +209,21 @@ class Sandbox:
         finally:
             self._set_max_memory(0)
             self._watch, self.is_busy = _NO_WATCH, False
+        self._raise_failure()
+        return results
+
+    def _tidy_resting(self, watch: Stopwatch) -> None:
+        self._watch, self.is_busy = watch, True
+        try:
+            self._tidy(False)
+        finally:
+            self._watch, self.is_busy = _NO_WATCH, False
+        self._raise_failure()
+
+    def _raise_failure(self) -> None:
         failure, self._failure = self._failure, None
         if failure is not None:
             raise failure
-        return results
 
     def _memory_allowed(self) -> int:
         return int(self.memory_bytes_max * min(self._watch.scale, _MEMORY_SCALE_MAX))
@@ -224,7 +236,15 @@ class Sandbox:
     def _memory_kb(self) -> float:
         return (self._memory_end - self._memory_start) / 1024
 
+    def _rest(self) -> None:
+        try:
+            self._watch.rest()
+        except BaseException as failure:
+            self._failure = failure
+
     def _is_late(self) -> bool:
+        if self._failure is not None:
+            return True
         try:
             is_late = self._watch.is_late()
         except BaseException as failure:
