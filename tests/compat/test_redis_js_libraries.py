@@ -23,7 +23,7 @@ CASES = (
     *("order", "failures", "management", "failed-child", "stalled", "limiter", "relay"),
     "bull-management",
 )
-LARGE_CASES = ("bulk", "due-at-once", "bull-due-at-once", "clean", "obliterate")
+LARGE_CASES = ("bulk", "due-at-once", "bull-due-at-once", "stalled-at-once", "clean", "obliterate")
 NO_ERRORS = {name: [] for name in LIBRARIES}
 EXACT = {"errors": [], "too_rare": [], "too_often": []}
 

@@ -178,6 +178,17 @@ const CASES = {
     await runEachOnce(queue, BULK, (process) => bull(1).process(50, process));
   },
 
+  // One script takes each of them out of the list of active jobs.
+  async "stalled-at-once"({ name, queue, worker }) {
+    const count = 2 * BULK;
+    await fill(queue, count);
+    const client = new (require("ioredis"))(here.connection);
+    await client.rename(`bull:${name}:wait`, `bull:${name}:active`).finally(() => client.disconnect());
+    await worker(null, { stalledInterval: 200 }).startStalledCheckTimer();
+    await until("all jobs to wait again", async () => (await queue.getWaitingCount()) === count);
+    assert.equal(await queue.getActiveCount(), 0);
+  },
+
   async clean({ queue }) {
     await fill(queue, 10 * BULK);
     let removed = 0;
