@@ -4,12 +4,9 @@ import pytest
 
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis import script_calls
-from cluster.primitives.redis.lua.sandbox import Sandbox
-from cluster.primitives.redis.replies import TooMuchError, bulks
 from cluster.primitives.redis.stopwatch import SCALE_MAX, Stopwatch
 from flo.wire.status import Reason
 from tests.unit.state.redis_bench import RedisBench, in_round, multi
-from tests.unit.state.test_lua import run
 
 
 @pytest.fixture
@@ -61,7 +58,8 @@ def test_the_time_has_an_end_and_begins_anew_with_each_script():
 
 @pytest.mark.usefixtures("patient")
 def test_many_items_pass_through_a_script_that_still_has_its_limits():
-    reply, box = bulks([b"%d" % number for number in range(150_000)]), Sandbox()
-    assert run("return redis.call('x')", lambda *_: reply, box) == reply
-    with pytest.raises(TooMuchError, match="instructions"):
-        run("redis.call('x') while true do end", lambda *_: bulks([b"a"] * 10_000), box)
+    bench, items = RedisBench(), [b"%d" % number for number in range(60_000)]
+    bench(["RPUSH", "l", *items])
+    read = "local t = redis.call('lrange', 'l', 0, -1) "
+    assert in_round(bench, ["EVAL", read + "return t", 0]) == [items]
+    assert "instructions" in in_round(bench, ["EVAL", read + "while true do end", 0])[0].message
