@@ -252,6 +252,8 @@ class Partition:
             self.store()
         self.waiting.tick(self._clock.monotonic())
         self.transactions.end_idle()
+        if self._has_long_work:
+            self._commands.long_work_at = self._clock.monotonic()
         is_due = self.look_at_time()
         rests = rests and not (is_due or self.unanswered or self.disk_full or self.is_changing)
         self.is_asleep = rests and not len(self.waiting) and not len(self.transactions)

@@ -1,6 +1,7 @@
 """The unanswered commands of one partition: queued here, or in the log."""
 
 from collections import deque
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 from cluster.partition.expansions import EXPANSIONS
@@ -24,6 +25,8 @@ _OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""
 _SCRIPT_PATIENCE: Final = 4
 """Times `partition_wait_s`. By default a call ends a second later, which a script may take."""
+_LONG_PATIENCE_S: Final = 60.0
+"""Behind long work, which extends the calls by twice as much."""
 
 
 def tell_refused(waiters: "list[Waiter]", error: Exception) -> None:
@@ -100,6 +103,8 @@ class WaitingCommands:
         self._queue_bytes = 0
         self.scripted: deque[Scripted] = deque()
         self._scripted_bytes = 0
+        self.long_work_at = -inf
+        """When the partition was last seen at long work."""
         self._in_log: PendingTable[Proposed] = PendingTable()
         self._in_log_commands = 0
         self._in_log_bytes = 0
@@ -178,7 +183,10 @@ class WaitingCommands:
     def refuse_overdue_scripts(self) -> None:
         """`Pace` cannot foresee how long scripts take. Those of calls that have timed out would
         keep all later ones waiting until these time out too."""
-        oldest = self._clock.monotonic() - _SCRIPT_PATIENCE * self._limits.partition_wait_s
+        now = self._clock.monotonic()
+        oldest = now - _SCRIPT_PATIENCE * self._limits.partition_wait_s
+        if self.long_work_at > oldest:
+            oldest = min(oldest, now - _LONG_PATIENCE_S)
         while self.scripted and self.scripted[0].at < oldest:
             code = self.scripted[0].command[0]
             self.load.refuse(self.drop_scripted(), code, ())

@@ -77,6 +77,16 @@ def test_a_script_that_has_waited_too_long_does_not_run(cluster):
     assert first("GET n") == b"400"
 
 
+@pytest.mark.parametrize(("seconds", "runs"), [(30, 2), (61, 1)])
+def test_a_script_waits_longer_behind_long_work(cluster, seconds, runs):
+    first, late = resting(cluster), Connection(cluster).send(LONG)
+    cluster.clock.advance(seconds)
+    partition_of(cluster).tick()
+    cluster.settle()
+    assert (late.replies == [1]) == (runs == 2)
+    assert first("GET n") == b"%d" % (200 * runs)
+
+
 def test_a_push_that_waits_for_a_script_wakes_one_pop(cluster):
     waiters = [Connection(cluster)("BLPOP a 0") for _ in range(5)]
     resting(cluster)
