@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.context import Context
     from cluster.primitives.kv.keyspace import Record
+    from cluster.primitives.redis.list_search import Search
     from cluster.primitives.redis.scripting import Scripting
     from cluster.primitives.view import View
     from cluster.state.store import ReadTransaction
@@ -71,6 +72,7 @@ class Database:
         "rests",
         "revision",
         "scripting",
+        "searches",
         "txn",
         "value_bytes_max",
         "words_fit",
@@ -105,6 +107,8 @@ class Database:
         """If not negative, the seed of random numbers: a script's effect draws the same twice."""
         self.scripting: Scripting | None = None
         """Set where scripts may run, which is never in a log entry."""
+        self.searches: dict[bytes, Search] | None = None
+        """By the id of a list."""
         self.known_script = b""
         """The SHA that was last found in the store of scripts, until that changes."""
         self.may_be_flushed = True

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.kept import LIST
+from cluster.primitives.redis import list_search
 from cluster.primitives.redis.collection import HEAD_BYTES, Collection, begin_with, end_with
 from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.list_marks import (
@@ -26,6 +27,7 @@ from cluster.primitives.redis.list_marks import (
     marks_of,
     nearest,
 )
+from cluster.primitives.redis.list_search import LISTS_MAX, Search
 from cluster.primitives.redis.replies import CommandError
 
 if TYPE_CHECKING:
@@ -107,6 +109,9 @@ class ListRows(Collection):
         self._marks = Marks(self.extra[_ENDS_BYTES:]) if len(self.extra) > _ENDS_BYTES else None
 
     def save(self) -> None:
+        searches = self.db.searches
+        if searches is not None and self._is_changed:
+            searches.pop(self._id, None)
         if self.count:
             ends, even = self._ends, self._even
             self.extra = _pack_ends(ends[LEFT], ends[RIGHT], even[LEFT], even[RIGHT])
@@ -257,7 +262,52 @@ class ListRows(Collection):
         return element
 
     def remove_equal(self, side: int, element: bytes, most: int) -> int:
-        """Removes so many occurrences from this side, or with 0 all; returns their number."""
+        """Removes so many occurrences from this side, or with 0 all, and saves; returns their
+        number."""
+        search, before = self._search(), self.db.elements
+        if search is not None and search.is_indexed and (most == 1 or search.count_of(element) < 2):
+            removed = self._remove_found(side, element, search)
+        else:
+            removed = self._remove_walking(side, element, most)
+            if search is not None and search.is_indexed:
+                search = None
+        self.save()
+        if search is not None:
+            search.walked += self.db.elements - before
+            self._keep(search)
+        return removed
+
+    def _search(self) -> Search | None:
+        if self.count < list_search.COUNT_MIN or self.db.level < LARGE_REDIS:
+            return None
+        searches = self.db.searches
+        search = None if searches is None else searches.get(self._id)
+        if search is None:
+            return Search()
+        if not search.is_indexed and search.is_worth_an_index(self.count, self.nbytes):
+            for item in self.walk(LEFT):
+                search.add(item[0], item[1])
+        return search
+
+    def _keep(self, search: Search) -> None:
+        searches = self.db.searches or {}
+        if len(searches) < LISTS_MAX:
+            searches[self._id] = search
+        self.db.searches = searches
+
+    def _remove_found(self, side: int, element: bytes, search: Search) -> int:
+        self.db.spend(1, len(element))
+        if not search.count_of(element):
+            return 0
+        index, position = search.take(element, is_last=side == RIGHT)
+        runs = self._runs_around(index, 1, -1)
+        self.delete(_place_of(position))
+        self.nbytes -= len(element)
+        self._close_gap(1, side, index if side == LEFT else self.count - 1 - index, 1)
+        self._mark(runs)
+        return 1
+
+    def _remove_walking(self, side: int, element: bytes, most: int) -> int:
         removal, passed = Removal(), 0
         first = last = removed = 0
         stride = max(MARKED_MIN, self.count // RUNS_MAX)

@@ -166,9 +166,7 @@ def _linsert(db: Database, words: Words) -> bytes:
 def _lrem(db: Database, words: Words) -> bytes:
     most = to_int(words[2])
     rows, side = open_list(db, words[1]), RIGHT if most < 0 else LEFT
-    removed = rows.remove_equal(side, words[3], abs(most))
-    rows.save()
-    return integer(removed)
+    return integer(rows.remove_equal(side, words[3], abs(most)))
 
 
 def _lpos(db: Database, words: Words) -> bytes:
