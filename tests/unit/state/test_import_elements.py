@@ -6,7 +6,7 @@ import pytest
 
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.databases import counts_of
-from cluster.primitives.redis import database
+from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.transfer.elements import scan_elements
 from flo._export.documents import describe, place_of, to_document, to_row
 from flo.wire.admin.export import is_place
@@ -103,7 +103,7 @@ def test_a_field_that_comes_twice_keeps_its_first_value():
 
 
 def test_a_key_may_have_more_bytes_than_a_command_reads():
-    count = (database.READ_BYTES_MAX >> 20) + 2
+    count = (SMALL.read_bytes >> 20) + 2
     bench = holding()
     for at in range(count):
         send(bench, "RPUSH z " + str(at).ljust(1 << 20, "x"))
