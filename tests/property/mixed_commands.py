@@ -15,7 +15,7 @@ from tests.unit.state import queue_bench as queues
 from tests.unit.state import stream_kit as streams
 from tests.unit.state.redis_bench import multi, native, redis
 
-_UNDOING = ("ZADD z 1 m", "ZRANDMEMBER z -200000")
+_UNDOING = ("ZADD z 1 m", "ZRANDMEMBER z -20000000")
 """The reply is too long, so a transaction that ends with these is undone."""
 _SCRIPT = "local r = redis.pcall(unpack(ARGV)) return {r, redis.call('dbsize')}"
 _MISSING = 1 << 61

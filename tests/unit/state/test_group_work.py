@@ -17,7 +17,7 @@ from tests.unit.state.helpers import START_MS, Bench
 from tests.unit.state.redis_bench import RedisBench, multi, native, redis
 from tests.unit.state.stream_audit import audit_streams
 
-TOO_MUCH = ("ZADD z 1 m", "ZRANDMEMBER z -200000")
+TOO_MUCH = ("ZADD z 1 m", "ZRANDMEMBER z -20000000")
 """These undo their transaction."""
 
 

@@ -22,7 +22,7 @@ from tests.unit.state.redis_bench import DATABASE, RedisBench, multi, native, re
 from tests.unit.state.stream_audit import audit_streams
 
 MAX = LAST_ID[1]
-TOO_MUCH = ("ZADD z 1 m", "ZRANDMEMBER z -200000")
+TOO_MUCH = ("ZADD z 1 m", "ZRANDMEMBER z -20000000")
 """These undo their transaction."""
 
 
