@@ -87,7 +87,8 @@ def measure(
 
 def _install(client: str) -> Path:
     if client in OF_PYTHON:
-        return installed(*PYTHON_PACKAGES)
+        # kombu imports `packaging` without requiring it.
+        return installed(*PYTHON_PACKAGES, "packaging==26.4")
     return installed_from_npm(*NPM_PACKAGES)
 
 
