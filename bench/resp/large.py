@@ -111,6 +111,9 @@ def request_steps(commands: int, value_bytes: int) -> Iterator[Step]:
     value, size = Random(0).randbytes(value_bytes), f"{value_bytes >> 20} MiB"
     yield Step(f"SET, {size}", [encode(b"SET", b"value", value)], b"+OK\r\n")
     yield Step(f"GET, {size}", [_line("GET value")], b"$%d\r\n%b" % (value_bytes, value))
+    flips = [_line(f"SETBIT value 7 {bit}") for bit in (0, 1)] * 5
+    yield Step(f"SETBIT, {size}", flips, b":", is_mean=True)
+    yield Step(f"GETBIT, {size}", [_line("GETBIT value 7")] * 10, b":1\r\n", is_mean=True)
 
 
 def measure(server: Server, step: Step) -> Row:

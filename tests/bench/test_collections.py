@@ -30,6 +30,7 @@ def test_both_systems_give_the_expected_replies(tmp_path, monkeypatch):
         assert (row["elections"] is None) == (system == "redis")
     assert names["flo"] == names["redis"]
     assert {"ZRANK, middle", "LTRIM, half", "MULTI, 50 SETs", "GET, 1 MiB"} < set(names["flo"])
+    assert {"SETBIT, 1 MiB", "GETBIT, 1 MiB"} < set(names["flo"])
     assert list(tmp_path.iterdir()) == [file]
 
 
