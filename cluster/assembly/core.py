@@ -20,7 +20,7 @@ from cluster.control.keyring import Keyring
 from cluster.control.topology import CONTROL
 from cluster.control.upgrade import Upgrade
 from cluster.gate.admission import Admission
-from cluster.levels import ACCESS, CHECKPOINTS, LEVELS
+from cluster.levels import ACCESS, CHECKPOINTS, FIRST, LARGE_REDIS, LEVELS
 from cluster.membership.leadership import Leadership
 from cluster.partition.alarm import Alarm
 from cluster.partition.postman import Postman
@@ -230,6 +230,7 @@ class Assembly:
             request_timeout_ms=config.request_timeout_ms,
             request_turn=self.request_turn,
         )
+        admission.large_redis.level = self._highest_level
         self.postman = Postman(
             self.partitions, self.dispatcher, devices.clock, config.limits.batch_bytes_max
         )
@@ -245,6 +246,15 @@ class Assembly:
             pending_upgrade=self.upgrade.pending,
         )
         return admission
+
+    def _highest_level(self) -> int:
+        """The level of the cluster, even if a replica here is behind. Where none can tell, the
+        nodes' releases do, and the leader has the last word."""
+        data, levels = self._data, [each.replica.level for each in self.partitions.values()]
+        is_founding = data.is_new and data.directory.is_founder and max(levels, default=0) <= FIRST
+        if (is_founding or not levels) and self.upgrade.lacking(LARGE_REDIS) is None:
+            return LARGE_REDIS
+        return max([data.directory.level, *levels])
 
     def _route(self, admission: Admission, keyring: Keyring) -> None:
         """Lets messages of other nodes and requests of clients in."""

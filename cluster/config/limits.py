@@ -5,6 +5,14 @@ from dataclasses import dataclass, fields, replace
 from cluster.errors import ConfigError
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
 from cluster.storage.wal_config import WalConfig
+from flo.wire.messages.redis import LARGE_VALUE_BYTES_MAX
+
+
+class _Default(int):
+    """The number of a setting that was left out."""
+
+
+_VALUE_BYTES_MAX = _Default(1 << 20)
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,7 +20,8 @@ class Limits:
     """Limits on everything that could grow. Requests beyond a limit are refused and have not
     run."""
 
-    value_bytes_max: int = 1 << 20
+    value_bytes_max: int = _VALUE_BYTES_MAX
+    """1 MiB, and 16 MiB for Redis clients. A given number binds both."""
     batch_bytes_max: int = 1 << 20
     """Maximum size of the commands in one log entry; a larger single command gets its own."""
     batch_commands_max: int = 1024
@@ -78,6 +87,12 @@ class Limits:
                     f"{name} ({value}) must not exceed {most}, half of what {holder} holds", name
                 )
 
+    @property
+    def redis_value_bytes_max(self) -> int:
+        """The largest value of a Redis client, from level 19 on."""
+        is_default = isinstance(self.value_bytes_max, _Default)
+        return LARGE_VALUE_BYTES_MAX if is_default else self.value_bytes_max
+
     def share(self, member_count: int, wal: WalConfig) -> "Limits":
         """Those of one member of a machine: a share of each budget, which still holds the largest
         request or answer, and two segments of the log."""
@@ -85,7 +100,7 @@ class Limits:
             self,
             requests_bytes_max=max(1, self.requests_bytes_max // member_count),
             answers_bytes_max=max(self.answer_bytes_max, self.answers_bytes_max // member_count),
-            calls_bytes_max=max(self.value_bytes_max, self.calls_bytes_max // member_count),
+            calls_bytes_max=max(int(self.value_bytes_max), self.calls_bytes_max // member_count),
             log_bytes_max=max(2 * wal.segment_bytes, self.log_bytes_max // member_count),
         )
 
@@ -98,5 +113,5 @@ class Limits:
 
 def check_whole(setting: str, value: object) -> None:
     """Compiled code would raise a TypeError where it uses the value."""
-    if type(value) is not int:
+    if type(value) not in (int, _Default):
         raise ConfigError(f"{setting} must be a whole number, not {value!r}", setting)

@@ -29,6 +29,10 @@ logger = logging.getLogger("flo.gateway")
 _PROGRESS_BYTES: Final = 64 << 10
 """A client that reads less than this within the stall time is disconnected."""
 
+LARGE_ANSWER_BYTES: Final = 8 << 20
+"""Only Redis data makes longer answers. While a client has one to read, its unread bytes count in
+the node's budget for large items."""
+
 _SMALL: Final = frozenset((wire.Pong, wire.Done))
 """Short answers that the node gives itself; they are never refused."""
 
@@ -91,6 +95,7 @@ class ClientAnswers:
         "_flush_scheduled",
         "_gateway",
         "_given",
+        "_is_large",
         "_made_bytes",
         "_on_flush",
         "_on_stall",
@@ -138,6 +143,7 @@ class ClientAnswers:
         self._counted_bytes = 0
         """Unread bytes as last reported to the gateway: unwritten answers, and written but unsent
         ones."""
+        self._is_large = False
         self._flush_scheduled = False
         self._stall_timer: asyncio.TimerHandle | None = None
         self._written_bytes = 0
@@ -270,13 +276,26 @@ class ClientAnswers:
         first, and some room stays for the others."""
         if not self.has_room(nbytes):
             return False
-        if self._unread.has(self._counted_bytes + nbytes):
+        if (
+            self._is_large
+            or nbytes > LARGE_ANSWER_BYTES
+            or self._unread.has(self._counted_bytes + nbytes)
+        ):
             return True
         self.count()
         return self._gateway.has_room(self._counted_bytes + nbytes)
 
     def has_room(self, nbytes: int) -> bool:
         """Whether an answer of this length may be buffered until the client reads it."""
+        if nbytes <= LARGE_ANSWER_BYTES:
+            return self.has_spare(nbytes)
+        self.count()
+        is_alone = self._counted_bytes <= LARGE_ANSWER_BYTES
+        fits = is_alone or self._counted_bytes + nbytes <= self._unread_max
+        return fits and self._unread.has_large(nbytes)
+
+    def has_spare(self, nbytes: int) -> bool:
+        """The same for ordinary answers of this length in all."""
         most = self._unread_max
         if self._counted_bytes + nbytes > most:
             self.count()
@@ -294,8 +313,11 @@ class ClientAnswers:
             self._ready.append(frame)
         nbytes = len(frame)
         self._made_bytes += nbytes
-        self._counted_bytes += nbytes
-        self._unread.taken += nbytes
+        if self._is_large or nbytes > LARGE_ANSWER_BYTES:
+            self._count_as(self._counted_bytes + nbytes, is_large=True)
+        else:
+            self._counted_bytes += nbytes
+            self._unread.taken += nbytes
         if not self._flush_scheduled:
             self._flush_scheduled = True
             self._gateway.flush_later(self)
@@ -328,9 +350,24 @@ class ClientAnswers:
         transport, waits = self._transport, self._made_bytes
         if transport is not None:
             waits += transport.get_write_buffer_size()
-        self._unread.taken += waits - self._counted_bytes
-        self._counted_bytes = waits
+        if self._is_large:
+            self._count_as(waits, is_large=waits > _PROGRESS_BYTES)
+        else:
+            self._unread.taken += waits - self._counted_bytes
+            self._counted_bytes = waits
         return waits > 0
+
+    def _count_as(self, nbytes: int, *, is_large: bool) -> None:
+        unread = self._unread
+        if self._is_large:
+            unread.large_taken -= self._counted_bytes
+        else:
+            unread.taken -= self._counted_bytes
+        self._counted_bytes, self._is_large = nbytes, is_large
+        if is_large:
+            unread.large_taken += nbytes
+        else:
+            unread.taken += nbytes
 
     def pause(self) -> None:
         """Called when the socket's write buffer is full: the client does not read."""

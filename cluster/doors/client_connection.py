@@ -8,6 +8,8 @@ from cluster.doors.client_answers import ClientAnswers
 from cluster.doors.client_requests import SERIAL_BYTES, ClientRequests
 from cluster.doors.connection import Seen, address_of, enter, has_hung_up, has_send_queue, tune
 from cluster.doors.door import Received, Replied
+from cluster.doors.flo_door import FloDoor
+from cluster.doors.intake import READ_BYTES
 from cluster.doors.presence import SILENCE_MAX_S
 from cluster.doors.protocols import FIRST_LINE_S, FLO, likely_protocol_of, protocol_of
 
@@ -113,6 +115,12 @@ class ClientConnection(asyncio.BufferedProtocol):
             on_silence=self._fell_silent,
         )
         self.caller.stop_waiting = self._answers.stop_blocking
+        door, caller = self._requests.door, self.caller
+        if isinstance(door, FloDoor):
+            large = self._gateway.router.admission.large_redis
+            door.allow_large_imports(
+                self._gateway.limits, lambda: caller.has_rights and large.is_allowed()
+            )
         if self._pusher is not None:
             self.caller.speaks(self._pusher.introduce().protocol)
         self._refusal = self._gateway.admit(self)
@@ -235,7 +243,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         if not self._answers.is_paused:
             return False
         spare = self._gateway.limits.connection_unsent_bytes_max // 2
-        return self._requests.serial is None or not self._answers.has_room(spare)
+        return self._requests.serial is None or not self._answers.has_spare(spare)
 
     def _room(self) -> int:
         """How many requests may run now. It is not above 0 if none is ready, or while the client
@@ -280,7 +288,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Runs at most `room` requests, and returns the `_room` after that."""
         requests, answers = self._requests, self._answers
         held, serial = requests.parsed, requests.serial
-        if not held and requests.parse():
+        # A queued command completes nothing: each of many large transactions would get its turn.
+        if (
+            not held
+            and requests.parse()
+            and (serial is None or serial.buffered_bytes <= READ_BYTES)
+        ):
             self._is_starved = False  # Once forgotten, it would never be told to read on.
             if self._intake.held_bytes:
                 self._intake.forget(self)

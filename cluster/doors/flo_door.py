@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 from cluster.doors.connection import Introduction
 from cluster.doors.door import Received, Replied
 from cluster.gate.ask import Asker
+from cluster.gate.refusals import TOO_LONG_FOR_V2
+from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire import connection as wire
 from flo.wire.dialects import of_settings
 from flo.wire.limits import (
@@ -20,6 +22,8 @@ from flo.wire.registry import OPS
 from flo.wire.runs.action_ops import PLAIN_AWAIT, PLAIN_INVOKE
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cluster.config.node import Limits
     from cluster.primitives.operation import Answer
     from flo.wire.codec.op import Op
@@ -49,7 +53,7 @@ class _Encoder:
         self.detailed = detailed
 
     def __call__(self, answer: Answer) -> bytes:
-        return wire.encode_answer(
+        frame = wire.encode_answer(
             self.revision,
             self.request_id,
             self.op,
@@ -57,6 +61,9 @@ class _Encoder:
             extended=self.extended,
             detailed=self.detailed,
         )
+        if self.revision == 2 and len(frame) > LARGE_BYTES and self.op.kind != "write":
+            return self(TOO_LONG_FOR_V2)  # Such a client would end its connection.
+        return frame
 
 
 class FloDoor:
@@ -93,6 +100,11 @@ class FloDoor:
     @property
     def buffered_bytes(self) -> int:
         return self._codec.buffered_bytes
+
+    def allow_large_imports(self, limits: Limits, is_allowed: Callable[[], bool]) -> None:
+        """A row of a Redis hash has two values of the size that Redis clients may write."""
+        more = 2 * (limits.redis_value_bytes_max - limits.value_bytes_max)
+        self._codec.large_import_bytes = lambda: more if is_allowed() else 0
 
     def receive(self, data: bytes) -> list[Received | Replied]:
         items: list[Received | Replied] = []

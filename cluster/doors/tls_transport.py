@@ -3,16 +3,20 @@
 The TLS transports of asyncio and uvloop do not do for the limits of a node. They leave what the
 socket has not taken out of `get_write_buffer_size`, on which the budgets for answers and the
 give-back rest. They cannot close one direction. And each connection has a buffer of 256 KiB, and
-reads as much again after `pause_reading`. This one keeps no queue, so flow control is the socket's.
+reads as much again after `pause_reading`. This one queues only the rest of a very long write, so
+flow control is the socket's.
 """
 
 import asyncio
 import ssl
+from collections import deque
 from contextlib import suppress
 from typing import Any, Final, cast
 
 _RECORD_BYTES: Final = 16 << 10
 """The most that a record holds. A memory BIO never shrinks, so it gets one at a time."""
+_PASS_BYTES: Final = 8 << 20
+"""What one pass of the event loop encrypts for a client."""
 
 
 class Cipher:
@@ -51,6 +55,11 @@ class TlsTransport(asyncio.BufferedProtocol):
         self._has_ended = False
         """The client sends nothing more."""
         self._has_said_goodbye = False
+        self._plain: deque[memoryview] | None = None
+        """What waits for later passes. Meanwhile the protocol is paused."""
+        self._plain_bytes = 0
+        self._is_paused = False
+        """As the socket has told."""
 
     def start(self) -> None:
         """Takes the socket over, with what has arrived behind the handshake."""
@@ -74,10 +83,14 @@ class TlsTransport(asyncio.BufferedProtocol):
         return True
 
     def pause_writing(self) -> None:
-        self._protocol.pause_writing()
+        self._is_paused = True
+        if self._plain is None:
+            self._protocol.pause_writing()
 
     def resume_writing(self) -> None:
-        self._protocol.resume_writing()
+        self._is_paused = False
+        if self._plain is None:
+            self._protocol.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
         # Without this cycle, the memory of TLS is free at once.
@@ -123,9 +136,39 @@ class TlsTransport(asyncio.BufferedProtocol):
     def write(self, data: bytes | bytearray | memoryview) -> None:
         if self._has_said_goodbye or self._raw.is_closing():
             return
+        if self._plain is None and len(data) <= _PASS_BYTES:
+            self._encrypt(memoryview(data))
+            return
+        whole, plain = memoryview(bytes(data)), self._plain
+        if plain is None:
+            plain = self._plain = deque()
+            asyncio.get_running_loop().call_soon(self._next_pass)
+            if not self._is_paused:
+                self._protocol.pause_writing()
+        plain.extend([whole[at : at + _PASS_BYTES] for at in range(0, len(whole), _PASS_BYTES)])
+        self._plain_bytes += len(whole)
+
+    def _next_pass(self) -> None:
+        self._encrypt_waiting(_PASS_BYTES)
+        if self._raw.is_closing():
+            self._plain, self._plain_bytes = None, 0
+        elif self._plain:
+            asyncio.get_running_loop().call_soon(self._next_pass)
+        else:
+            self._plain = None
+            if not self._is_paused:
+                self._protocol.resume_writing()
+
+    def _encrypt_waiting(self, room: int) -> None:
+        while self._plain and room > 0 and not self._raw.is_closing():
+            piece = self._plain.popleft()
+            self._plain_bytes -= len(piece)
+            room -= len(piece)
+            self._encrypt(piece)
+
+    def _encrypt(self, whole: memoryview) -> None:
         tls, outgoing = self._cipher.tls, self._cipher.outgoing
         records: list[bytes] = []
-        whole = memoryview(data)
         try:
             for start in range(0, len(whole), _RECORD_BYTES):
                 tls.write(whole[start : start + _RECORD_BYTES])
@@ -148,6 +191,7 @@ class TlsTransport(asyncio.BufferedProtocol):
         self._raw.close()
 
     def _say_goodbye(self) -> None:
+        self._encrypt_waiting(self._plain_bytes)
         if self._has_said_goodbye or self._raw.is_closing():
             return
         self._has_said_goodbye = True
@@ -170,7 +214,7 @@ class TlsTransport(asyncio.BufferedProtocol):
 
     def get_write_buffer_size(self) -> int:
         """Of the encrypted bytes, which are a few more than were written."""
-        return self._raw.get_write_buffer_size()
+        return self._raw.get_write_buffer_size() + self._plain_bytes
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         self._raw.set_write_buffer_limits(high, low)

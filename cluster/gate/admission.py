@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Protocol
 from cluster.gate import refusals
 from cluster.gate.counts import Counts
 from cluster.gate.gate import Gate
-from cluster.util.byte_budget import Room
+from cluster.gate.large_redis import LargeRedis
+from cluster.util.byte_budget import LARGE_BYTES, Room
 
 if TYPE_CHECKING:
     from flo.wire.status import Refusal
@@ -40,6 +41,7 @@ class Admission:
         "counts",
         "gate",
         "gathered",
+        "large_redis",
         "unread",
         "writes",
     )
@@ -59,13 +61,18 @@ class Admission:
         """Byte budget for results of some partitions, kept until the others have answered."""
         self.unread = Room(limits.answers_bytes_max)
         """Byte budget for answers that clients have not read."""
+        self.large_redis = LargeRedis()
         self.counts = Counts()
         """Answered requests, for metrics."""
 
     def admit(self, write_bytes: int, *, blocks: bool) -> Refusal | None:
         """Counts one more call until `release`, or returns why it is refused."""
         writes = self.writes
-        if writes.taken + write_bytes > writes.bytes_max:
+        is_large = write_bytes > LARGE_BYTES
+        if is_large:
+            if not writes.has_large(write_bytes):
+                return refusals.WRITES_FULL
+        elif writes.taken + write_bytes > writes.bytes_max:
             return refusals.WRITES_FULL
         if self.calls >= self._calls_max:
             return refusals.TOO_MANY_CALLS
@@ -74,11 +81,17 @@ class Admission:
                 return refusals.TOO_MANY_BLOCKED
             self.blocked += 1
         self.calls += 1
-        writes.taken += write_bytes
+        if is_large:
+            writes.large_taken += write_bytes
+        else:
+            writes.taken += write_bytes
         return None
 
     def release(self, write_bytes: int, *, blocked: bool) -> None:
         """Stops counting a call that has ended."""
         self.calls -= 1
         self.blocked -= blocked
-        self.writes.taken -= write_bytes
+        if write_bytes > LARGE_BYTES:
+            self.writes.large_taken -= write_bytes
+        else:
+            self.writes.taken -= write_bytes

@@ -109,6 +109,13 @@ def values_too_long(bytes_max: int) -> Refusal:
     return Refusal(Reason.FIELD_TOO_LONG, Ran.NO, message)
 
 
+TOO_LONG_FOR_V2 = Refusal(
+    Reason.FIELD_TOO_LONG,
+    Ran.NO,
+    "a value is too long for version 2 of the protocol: read it with a Redis client",
+)
+
+
 def lives_elsewhere(name: bytes, partition: int) -> Refusal:
     """An imported row that was sent to the wrong partition."""
     message = f"{name.decode(errors='replace')!r} does not live in partition {partition}"

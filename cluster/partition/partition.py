@@ -136,7 +136,7 @@ class Partition:
             limits=limits,
         )
         self._rounds = Rounds(self._commands, group, replica, clock)
-        self._proposing = Proposing(self._rounds, self._reads, self.stamps, self.applying)
+        self._proposing = Proposing(self._rounds, self._reads, self.stamps, self.applying, replica)
 
     # --- requests ---
 
@@ -325,7 +325,8 @@ class Partition:
 
     @property
     def _has_long_work(self) -> bool:
-        return self.is_changing or self._rounds.is_resting or self._reads.long.count > 0
+        is_proposing = self._rounds.is_resting or self._commands.staging is not None
+        return self.is_changing or is_proposing or self._reads.long.count > 0
 
     @property
     def level(self) -> int:

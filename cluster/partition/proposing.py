@@ -5,24 +5,36 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from cluster.levels import LARGE_REDIS
+from cluster.partition.staging import Staging
 from cluster.partition.waiting_commands import tell_refused
 from cluster.raft.types import LogFullError, NotLeaderError
 from cluster.state.commands import encode_entry
+from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.partition.applying import Applying
     from cluster.partition.reads import PartitionReads
+    from cluster.partition.replica import Replica
     from cluster.partition.rounds import Rounds
     from cluster.partition.stamps import Stamps
     from cluster.partition.waiting_commands import Batch
 
 logger = logging.getLogger("flo.partition")
 
+WHOLE_BYTES_MAX = LARGE_BYTES
+"""A longer payload is staged."""
+
 
 class Proposing:
     def __init__(
-        self, rounds: Rounds, reads: PartitionReads, stamps: Stamps, applying: Applying
+        self,
+        rounds: Rounds,
+        reads: PartitionReads,
+        stamps: Stamps,
+        applying: Applying,
+        replica: Replica,
     ) -> None:
         self.time_due = False
         """True when a timer or expiry is due: an entry has to carry the current time."""
@@ -32,10 +44,14 @@ class Proposing:
         self._rounds = rounds
         self._stamps = stamps
         self._applying = applying
+        self._replica = replica
 
     @property
     def is_needed(self) -> bool:
         """Whether `run` has something to do now."""
+        staging = self._commands.staging
+        if staging is not None:
+            return staging.has_room
         if self._commands.scripted:
             applying = self._applying
             return applying.disk_full or (self._rounds.may_begin and not applying.has_long_work)
@@ -45,6 +61,9 @@ class Proposing:
 
     def run(self) -> None:
         commands, rounds = self._commands, self._rounds
+        if commands.staging is not None:
+            self._stage(commands.staging)
+            return
         if self._applying.disk_full:
             rounds.drop()
             while commands.scripted:
@@ -64,7 +83,11 @@ class Proposing:
         try:
             if self._applying.disk_full:
                 raise LogFullError
-            position = self._group.propose(encode_entry(stamp_ms, batch.commands))
+            payload = encode_entry(stamp_ms, batch.commands)
+            if len(payload) > WHOLE_BYTES_MAX and self._replica.level >= LARGE_REDIS:
+                commands.staging = Staging(self._group, batch, payload, stamp_ms)
+                return False
+            position = self._group.propose(payload)
         except (NotLeaderError, LogFullError) as error:
             commands.refused(batch)
             tell_refused(batch.waiters + reads.take_needing_entry(), error)
@@ -81,3 +104,22 @@ class Proposing:
         if reads.need_entry and not is_old:
             reads.wait_for_entry(position.index)
         return True
+
+    def _stage(self, staging: Staging) -> None:
+        """Other commands wait meanwhile, as a round must not be overtaken."""
+        commands, batch = self._commands, staging.batch
+        try:
+            if self._applying.disk_full:
+                raise LogFullError
+            if staging.is_outdated:
+                raise NotLeaderError(0)  # The callers try again.
+            position = staging.advance(self._stamps.now_ms())
+        except (NotLeaderError, LogFullError) as error:
+            commands.staging = None
+            commands.refused(batch)
+            tell_refused(batch.waiters, error)
+            return
+        if position is not None:
+            commands.staging = None
+            self._stamps.follow(staging.stamp_ms)
+            commands.proposed(batch, position)

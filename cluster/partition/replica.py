@@ -13,11 +13,19 @@ from cluster.raft.configuration import Configuration, decode_configuration
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
+from cluster.state.parts import drop_parts, join_parts, stage_part
 from cluster.state.rests import NO_RESTS, Rests
 from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.lmdb_errors import DISK_ERRORS
 from cluster.storage.lmdb_store import LmdbStore
-from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND, LEVEL_KIND, NOOP_KIND
+from cluster.storage.records import (
+    COMMANDS_KIND,
+    CONFIGURATION_KIND,
+    JOIN_KIND,
+    LEVEL_KIND,
+    NOOP_KIND,
+    PART_KIND,
+)
 from cluster.util.failure import Failure
 
 if TYPE_CHECKING:
@@ -420,11 +428,17 @@ class Replica:
         kind = data[0]
         if kind == COMMANDS_KIND:
             return data[1:]
-        if kind == LEVEL_KIND:
+        if kind == JOIN_KIND:
+            return join_parts(self._changes, data[1:])
+        if kind == PART_KIND:
+            stage_part(self._changes, data[1:])
+        elif kind == LEVEL_KIND:
             self._machine.raise_level(self._changes, data[1:])
         elif kind == CONFIGURATION_KIND:
             write_configuration(self._changes, data[1:])
-        elif kind != NOOP_KIND:
+        elif kind == NOOP_KIND:
+            drop_parts(self._changes)  # Of the former leader.
+        else:
             raise UnknownCommand(
                 f"entry {entry.index} is of kind {kind}, which this version does not know: start"
                 " this node with the release that the other nodes run"

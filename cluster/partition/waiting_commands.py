@@ -7,16 +7,19 @@ from typing import TYPE_CHECKING, Final
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.load import Load
 from cluster.partition.pace import Pace
+from cluster.partition.reads import Waiter
 from cluster.primitives.table import announced_by, is_scripted, work_of
 from cluster.raft.pending import PendingTable
 from cluster.raft.types import NotLeaderError
+from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.config.node import Limits
-    from cluster.partition.reads import Waiter
+    from cluster.partition.staging import Staging
     from cluster.primitives.operation import Expansion
-    from cluster.raft.types import Position
+    from cluster.primitives.view import Result
+    from cluster.raft.types import NodeId, Position
     from cluster.state.commands import Command
     from cluster.util.byte_budget import Room
     from cluster.util.clock import Clock
@@ -87,6 +90,28 @@ class Proposed:
         """Bytes in the log when these commands were proposed, including them."""
 
 
+class _Large(Waiter):
+    """The waiter of a large command, whose bytes are counted apart until its outcome."""
+
+    def __init__(self, commands: "WaitingCommands", size: int, waiter: Waiter) -> None:
+        self._commands = commands
+        self._size = size
+        self._waiter = waiter
+        commands.count_large(size)
+
+    def on_result(self, result: "Result") -> None:
+        self._commands.count_large(-self._size)
+        self._waiter.on_result(result)
+
+    def on_not_leader(self, leader: "NodeId") -> None:
+        self._commands.count_large(-self._size)
+        self._waiter.on_not_leader(leader)
+
+    def on_unknown(self) -> None:
+        self._commands.count_large(-self._size)
+        self._waiter.on_unknown()
+
+
 class WaitingCommands:
     """Unanswered commands, limited by the partition's `Pace` and the node's byte budget
     (`Room`)."""
@@ -108,9 +133,13 @@ class WaitingCommands:
         self._in_log: PendingTable[Proposed] = PendingTable()
         self._in_log_commands = 0
         self._in_log_bytes = 0
+        self._large_bytes = 0
+        self.staging: Staging | None = None
+        """The batch that is on its way into the log."""
 
     def __len__(self) -> int:
-        return len(self._queue) + len(self.scripted) + self._in_log_commands
+        staged = 0 if self.staging is None else len(self.staging.batch.waiters)
+        return len(self._queue) + len(self.scripted) + staged + self._in_log_commands
 
     @property
     def are_queued(self) -> bool:
@@ -123,10 +152,15 @@ class WaitingCommands:
 
     def add(self, command: "Command", size: int, waiter: "Waiter") -> bool:
         """Queues a command; false when the limits do not allow it."""
-        size += work_of(command) + _OVERHEAD_BYTES
-        nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + size
-        if not self._pace.allows(len(self), nbytes) or not self._room.has(size):
-            return False
+        if size > LARGE_BYTES:
+            if not self._allows_large(size):
+                return False
+            size, waiter = _OVERHEAD_BYTES, _Large(self, size, waiter)
+        else:
+            size += work_of(command) + _OVERHEAD_BYTES
+            nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + size
+            if not self._pace.allows(len(self), nbytes) or not self._room.has(size):
+                return False
         self._room.take(size)
         if is_scripted(command):
             self.scripted.append(Scripted(command, size, waiter, self._clock.monotonic()))
@@ -137,6 +171,15 @@ class WaitingCommands:
         self._sizes.append(size)
         self._queue_bytes += size
         return True
+
+    def _allows_large(self, size: int) -> bool:
+        """`Pace` would refuse it unless the partition is idle, and then refuse all others."""
+        fits = not self._large_bytes or self._large_bytes + size <= self._limits.partition_bytes_max
+        return fits and self._room.has_large(size)
+
+    def count_large(self, nbytes: int) -> None:
+        self._large_bytes += nbytes
+        self._room.large_taken += nbytes
 
     def withdraw(self, waiter: "Waiter") -> bool:
         """Removes the queued command of `waiter`; false when it is not queued. A command that is in
@@ -155,7 +198,8 @@ class WaitingCommands:
         """Takes the oldest commands of the queue, as many as fit in one entry."""
         limits = self._limits
         commands, waiters, nbytes = self._queue, self._waiters, self._queue_bytes
-        if len(commands) > limits.batch_commands_max or nbytes > limits.batch_bytes_max:
+        is_long = nbytes > limits.batch_bytes_max or self._large_bytes > 0
+        if is_long or len(commands) > limits.batch_commands_max:
             return self._cut_batch()
         self._queue, self._waiters, self._sizes, self._queue_bytes = [], [], [], 0
         return Batch(commands, waiters, nbytes)
@@ -195,7 +239,7 @@ class WaitingCommands:
         """Adds the queue to a batch of effects with so many bytes, if it all fits."""
         limits, count = self._limits, len(batch.commands) + len(self._queue)
         is_short = nbytes + self._queue_bytes <= limits.batch_bytes_max
-        if is_short and count <= limits.batch_commands_max:
+        if is_short and count <= limits.batch_commands_max and not self._large_bytes:
             others = self.next_batch()
             batch.commands += others.commands
             batch.waiters += others.waiters
@@ -243,6 +287,10 @@ class WaitingCommands:
         in_log = [waiter for each in self._in_log.drop_all() for waiter in each.waiters]
         queued, self._waiters, self._queue, self._sizes = self._waiters, [], [], []
         self._in_log_commands = self._in_log_bytes = self._queue_bytes = 0
+        staging, self.staging = self.staging, None
+        if staging is not None:
+            self.refused(staging.batch)
+            queued = staging.batch.waiters + queued
         while self.scripted:
             queued.append(self.drop_scripted())
         return in_log, queued
@@ -252,10 +300,13 @@ class WaitingCommands:
         count, nbytes = 0, 0
         for size in self._sizes:
             full = nbytes + size > limits.batch_bytes_max or count == limits.batch_commands_max
-            if count and full:
+            is_large = isinstance(self._waiters[count], _Large)
+            if count and (full or is_large):
                 break
             count += 1
             nbytes += size
+            if is_large:
+                break
         commands, self._queue = self._queue[:count], self._queue[count:]
         waiters, self._waiters = self._waiters[:count], self._waiters[count:]
         self._sizes = self._sizes[count:]

@@ -109,6 +109,7 @@ class Handshake:
         self._verify = verify
         self._certificate = None if is_local else certificate
         self.is_local = is_local
+        self.own_level = identity.level
         self._identity = encode_identity(identity)
         self._supplement = encode_supplement(identity)
         flags = _IS_LOCAL if is_local else 0 if certificate is None else _OFFERS_TLS

@@ -2,10 +2,12 @@
 it."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
 
+from cluster.levels import LARGE_REDIS
 from cluster.peers.frames import (
+    CONFIRMATION,
     FRAME_OVERHEAD_BYTES,
     PING,
     FrameDecoder,
@@ -15,6 +17,7 @@ from cluster.peers.frames import (
 )
 from cluster.peers.handshake import Handshake, HandshakeError
 from cluster.peers.packing import ITEMS_MAX, Message
+from cluster.peers.parts import PartSender
 from cluster.peers.tls import Tls, TlsError
 
 if TYPE_CHECKING:
@@ -42,6 +45,10 @@ class LinkEvents(Protocol):
         ...
 
     def link_closed(self, link: "Link") -> None: ...
+
+
+def tell_nobody(_node_id: int) -> None:
+    """The default of `on_part`."""
 
 
 class Link(asyncio.Protocol):
@@ -84,6 +91,9 @@ class Link(asyncio.Protocol):
         self._limits = limits
         self._frame_room_bytes = limits.frame_bytes_max - FRAME_OVERHEAD_BYTES
         self._decoder = FrameDecoder(limits.frame_bytes_max)
+        self._parts = PartSender()
+        self.on_part: Callable[[int], None] = tell_nobody
+        """Called with the peer's id when a part of a large message has come, or reached it."""
         self._tls: Tls | None = None
         """Set by the handshake, but not on a Unix socket, nor for a release without TLS."""
         self._transport: asyncio.Transport
@@ -117,6 +127,9 @@ class Link(asyncio.Protocol):
         except (FrameError, TlsError) as error:
             self.drop(str(error))
             return
+        if self._decoder.has_news:
+            self._continue_parts()
+            self.on_part(self.node_id)
         for messages in received:
             self.on_messages(self.node_id, messages)
             if self.closing:
@@ -158,9 +171,20 @@ class Link(asyncio.Protocol):
         return True
 
     @property
+    def takes_parts(self) -> bool:
+        return self._decoder.takes_parts
+
+    def send_in_parts(self, pieces: Iterator[bytes], nbytes: int) -> bool:
+        """Begins to send one message, which later ones overtake; false if too many wait."""
+        if self.closing or not self._parts.add(pieces, nbytes):
+            return False
+        self._continue_parts()
+        return True
+
+    @property
     def unsent_bytes(self) -> int:
         """Bytes that are queued here or in the transport."""
-        if self.queue:  # The transport gets nothing but pings until the next flush.
+        if self.queue:  # The transport gets only pings and parts until the next flush.
             return self._limits.unsent_bytes_max - self._room_bytes + self._queued_bytes
         return self._transport.get_write_buffer_size()
 
@@ -195,6 +219,14 @@ class Link(asyncio.Protocol):
             self._write(PING)
         self._spoke = False
 
+    def _continue_parts(self) -> None:
+        decoder = self._decoder
+        if decoder.unconfirmed:
+            self._write(CONFIRMATION * decoder.unconfirmed)
+        decoder.unconfirmed, decoder.has_news = 0, False
+        for frame in self._parts.take(decoder.confirmed):
+            self._write(frame)
+
     def _write(self, frame: bytes) -> None:
         tls = self._tls
         self._transport.write(frame if tls is None else tls.encrypt(frame))
@@ -221,6 +253,7 @@ class Link(asyncio.Protocol):
         self.node_id = handshake.peer.node_id
         self.client_address = handshake.peer.client_address
         self._tls = handshake.tls
+        self._decoder.takes_parts = min(handshake.peer.level, handshake.own_level) >= LARGE_REDIS
         self.established = True
         self._events.link_established(self)
         return b"" if self.closing else handshake.leftover

@@ -13,17 +13,19 @@ from cluster.peers.certificate import Certificate, knows_tls, no_tls
 from cluster.peers.config import PeerConfig, PeerHandler
 from cluster.peers.dialing import Dialers
 from cluster.peers.failures import REASONS, failure_of
-from cluster.peers.frames import FRAME_OVERHEAD_BYTES
+from cluster.peers.frames import FRAME_OVERHEAD_BYTES, PARTED_BYTES_MAX
 from cluster.peers.guests import GUEST, VISIT_S, Guest, OnGuest
 from cluster.peers.handshake import NONCE_BYTES, Handshake, Role
 from cluster.peers.identity import Identity, RefusalCode, Refused
-from cluster.peers.link import Link, LinkLimits
+from cluster.peers.link import Link, LinkLimits, tell_nobody
 from cluster.peers.local_sockets import LocalSockets
-from cluster.peers.packing import pack_message
+from cluster.peers.packing import pack_message, release_buffer
+from cluster.peers.parts import pieces_of, slices_of
 from cluster.peers.timers import LoopTimers, Timer, Timers
 from cluster.peers.troubles import TroubleLog, logger
 from cluster.util.addresses import Address
 from cluster.util.addresses import is_loopback as is_loopback
+from cluster.util.byte_budget import LARGE_BYTES
 from cluster.util.listening import address_of, listen, stop_listening
 from flo._util.happy_eyeballs import create_connection
 
@@ -95,6 +97,8 @@ class PeerNetwork:
         self._dialers = Dialers(config, self._dial, self._timers, random)
         self.on_guest: OnGuest | None = None
         """Answers nodes that ask to join."""
+        self.on_part: Callable[[int], None] = tell_nobody
+        """See `Link.on_part`."""
         self._tick_timer: Timer | None = None
 
     async def start(self) -> None:
@@ -189,12 +193,29 @@ class PeerNetwork:
         """Queues `[kind, ...]` until `flush`; returns false, with nothing queued, when not
         connected.
 
-        True does not mean that the message will arrive. Raises MessageTooLargeError.
+        True does not mean that the message will arrive. Later messages may overtake a large one,
+        which is also refused while too many others wait. Raises MessageTooLargeError.
         """
-        return node_id in self._links and self.send_packed(node_id, pack_message(message))
+        link = self._links.get(node_id)
+        if link is None:
+            return False
+        packed = pack_message(message)
+        if len(packed) > LARGE_BYTES:
+            release_buffer()
+            if link.takes_parts and len(packed) <= PARTED_BYTES_MAX:
+                return link.send_in_parts(slices_of(packed), len(packed))
+        return self.send_packed(node_id, packed)
+
+    def send_large(self, node_id: int, message: list[object], nbytes: int) -> bool:
+        """Like `send`, for a message of about `nbytes`, which is packed while it leaves."""
+        link = self._links.get(node_id)
+        if link is None or not link.takes_parts or nbytes > PARTED_BYTES_MAX - LARGE_BYTES:
+            return self.send(node_id, message)
+        return link.send_in_parts(pieces_of(message), nbytes)
 
     def send_packed(self, node_id: int, packed: bytes) -> bool:
-        """Like `send`, for a message from `pack_message`, which may go to several peers."""
+        """Like `send`, for a message from `pack_message`, which may go to several peers. It keeps
+        its place in the order, so it must fit in a frame."""
         link = self._links.get(node_id)
         if link is None or link.closing:
             return False
@@ -255,6 +276,7 @@ class PeerNetwork:
             old.drop("a newer connection has replaced it")
             self._report_loss(old)
         self._links[node_id] = link
+        link.on_part = self.on_part
         self._troubles.settle(f"node {node_id}")
         logger.debug("node %d: connected", node_id)
         self._handler.on_connected(node_id, link.client_address)

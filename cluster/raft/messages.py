@@ -12,7 +12,14 @@ from typing import Final, NamedTuple, TypeGuard
 
 from cluster.levels import decode_level
 from cluster.raft.configuration import FOUNDING, decode_configuration
-from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND, LEVEL_KIND, NOOP_KIND
+from cluster.storage.records import (
+    COMMANDS_KIND,
+    CONFIGURATION_KIND,
+    JOIN_KIND,
+    LEVEL_KIND,
+    NOOP_KIND,
+    PART_KIND,
+)
 
 APPEND: Final = 1
 APPEND_REPLY: Final = 2
@@ -43,7 +50,14 @@ _INDEX_BITS: Final = 62
 _DIGEST_BYTES: Final = 16
 _SNAPSHOT_BYTES_MAX: Final = 1 << 40
 """Maximum size of an LMDB map."""
-_ENTRY_KINDS: Final = (COMMANDS_KIND, NOOP_KIND, LEVEL_KIND, CONFIGURATION_KIND)
+_ENTRY_KINDS: Final = (
+    COMMANDS_KIND,
+    NOOP_KIND,
+    LEVEL_KIND,
+    CONFIGURATION_KIND,
+    PART_KIND,
+    JOIN_KIND,
+)
 
 
 class MalformedMessageError(ValueError):

@@ -10,7 +10,15 @@ from cluster.primitives.table import RULES
 from cluster.restore.node_replica import NodeReplica
 from cluster.state.commands import decode_entry
 from cluster.state.errors import UnknownCommand
-from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND, LEVEL_KIND, NOOP_KIND, Entry
+from cluster.storage.records import (
+    COMMANDS_KIND,
+    CONFIGURATION_KIND,
+    JOIN_KIND,
+    LEVEL_KIND,
+    NOOP_KIND,
+    PART_KIND,
+    Entry,
+)
 from flo.wire.registry import OPS
 
 _NAMES = {code: op.name for code, op in OPS.items()} | {
@@ -18,7 +26,7 @@ _NAMES = {code: op.name for code, op in OPS.items()} | {
     DELIVERED: "post.delivered",
     EFFECTS: "redis.script",
 }
-_WITHOUT_COMMANDS = (NOOP_KIND, LEVEL_KIND, CONFIGURATION_KIND)
+_WITHOUT_COMMANDS = (NOOP_KIND, LEVEL_KIND, CONFIGURATION_KIND, PART_KIND)
 
 
 class Dropped(NamedTuple):
@@ -51,5 +59,7 @@ def _operations(entry: Entry) -> Iterator[str]:
         for command in decode_entry(payload, RULES.field_counts)[1] if payload else ():
             # The other commands without a request are forms of an import.
             yield _NAMES.get(command[0], "cluster.import")
+    elif kind == JOIN_KIND:
+        yield "large request"
     elif kind not in _WITHOUT_COMMANDS:
         raise UnknownCommand(f"kind {kind}")

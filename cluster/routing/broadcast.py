@@ -36,6 +36,8 @@ BACKLOG_BYTES_MAX: Final = 32 << 20
 """Of the questions that wait for one node; further ones do not reach it."""
 WORK_PER_PASS: Final = 2000
 """In a pass of the event loop. The unit is a short message for one client."""
+_BYTES_PER_S: Final = 2 << 20
+"""What is expected of a link for a question that is longer than the window."""
 _QUESTION_BYTES: Final = 512
 """What a question takes in memory beside its content."""
 _SHORT_BYTES: Final = 4096
@@ -125,8 +127,10 @@ class Broadcast:
         packed, own = pack(question), self._own
         self._asked += 1
         poll = Poll(self._asked, len(packed) + _QUESTION_BYTES, messages, self._clock.monotonic())
+        nbytes = min(poll.nbytes, WINDOW_BYTES)  # So that the largest transaction fits.
+        poll.asked_at += (poll.nbytes - nbytes) / _BYTES_PER_S
         for peer in self._peers.values():
-            if peer.unsent_bytes + poll.nbytes > BACKLOG_BYTES_MAX:
+            if peer.unsent_bytes + nbytes > BACKLOG_BYTES_MAX:
                 self.dropped["peer"] += messages
                 continue
             peer.unsent.append((poll, packed))
@@ -136,7 +140,7 @@ class Broadcast:
                 poll.awaited.add(peer)
         if poll.awaited:
             self._polls.append(poll)
-        if own.asked_bytes + poll.nbytes > BACKLOG_BYTES_MAX:
+        if own.asked_bytes + nbytes > BACKLOG_BYTES_MAX:
             self.dropped["backlog"] += messages
         else:
             poll.awaited.add(own)

@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.gate import refusals
 from cluster.partition.transactions import TRANSACTION_CALLS, TXN_COMMIT_ASKED
+from cluster.peers.network import MessageTooLargeError
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.table import CONSUMES
 from cluster.raft.types import NodeId
 from cluster.routing.calls import Call, CallOwner, Outcome
 from cluster.routing.deadlines import Deadlines
 from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
+from cluster.routing.messages import TOO_LARGE_FOR_PEER
 from cluster.routing.node_sessions import NodeSession, WaitSessions
 from cluster.routing.overtime import Overtime
 from cluster.routing.parked import Parked
@@ -188,6 +190,10 @@ class Dispatcher(CallOwner):
             self._reach.silent = nodes
             self._leave_silent()
 
+    def note_transfer(self, node: NodeId) -> None:
+        """Notes that a part of a large message has come from a node, or reached it."""
+        self._overtime.note_transfer(node, self.clock.monotonic())
+
     def peer_changed(self) -> None:
         """Retries parked calls: a peer has come or gone, so there may be a route for them."""
         for partition in sorted(self._parked.calls):
@@ -333,9 +339,15 @@ class Dispatcher(CallOwner):
         peer = 0 if leader in (0, self._node_id) else self._reach.next_hop(leader)
         if not peer:
             self._parked.add(call)
-        elif self._forwarding.calls_to(peer) < self._peer_calls_max and (
-            self._forwarding.forward(call, peer, 0 if peer == leader else leader)
-        ):
+            return
+        try:
+            is_sent = self._forwarding.calls_to(peer) < self._peer_calls_max and (
+                self._forwarding.forward(call, peer, 0 if peer == leader else leader)
+            )
+        except MessageTooLargeError:
+            call.on_result(TOO_LARGE_FOR_PEER)
+            return
+        if is_sent:
             call.in_progress = True
         elif self._parked.count(call.partition) < _PARKED_MAX:
             self._parked.add(call)

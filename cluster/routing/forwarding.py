@@ -4,8 +4,9 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias, cast
 
 from cluster.partition.transactions import TRANSACTION_CALLS, is_transaction_call
+from cluster.peers.network import MessageTooLargeError
 from cluster.primitives.sizes import bytes_of
-from cluster.primitives.table import is_command, is_read, topics_of
+from cluster.primitives.table import COMMANDS, is_command, is_read, topics_of
 from cluster.primitives.view import Result
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId
@@ -25,6 +26,7 @@ from cluster.routing.messages import (
     RESULT,
     ROUTES,
     STALE,
+    TOO_LARGE_FOR_PEER,
     UNKNOWN,
     WAIT,
     WAIT_AGAIN,
@@ -33,7 +35,8 @@ from cluster.routing.messages import (
 )
 from cluster.routing.routes import Routes
 from cluster.routing.transit import Transit
-from cluster.state.commands import Command
+from cluster.state.commands import REPLIES, Command
+from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -55,6 +58,10 @@ class MessageSender(Protocol):
 
     def send(self, node_id: NodeId, message: list[object]) -> bool:
         """Queues a message; false if the peer is not connected."""
+        ...
+
+    def send_large(self, node_id: NodeId, message: list[object], nbytes: int) -> bool:
+        """The same for a message of about `nbytes`, which later ones may overtake."""
         ...
 
 
@@ -124,7 +131,8 @@ class Forwarding:
         message: list[object] = [
             FORWARD, call.partition, call_id, mode, call.code, triple, call.args
         ]  # fmt: skip
-        if not self._send(node, [RELAY, relayed_to, message] if relayed_to else message):
+        whole: list[object] = [RELAY, relayed_to, message] if relayed_to else message
+        if not self._send(node, whole, call.size if mode == WRITE else 0):
             return False
         calls = out.get(node)
         if calls is None:
@@ -189,11 +197,14 @@ class Forwarding:
         else:
             self._on_end(node, message)
 
-    def _send(self, node: NodeId, message: list[object]) -> bool:
-        if not self._network.send(node, message):
-            return False
-        self._flush_soon()
-        return True
+    def _send(self, node: NodeId, message: list[object], nbytes: int = 0) -> bool:
+        if nbytes > LARGE_BYTES:
+            is_sent = self._network.send_large(node, message, nbytes)
+        else:
+            is_sent = self._network.send(node, message)
+        if is_sent:
+            self._flush_soon()
+        return is_sent
 
     def _on_relay(self, node: NodeId, message: list[object]) -> None:
         fields = [type(each) for each in message[1:]]
@@ -218,7 +229,7 @@ class Forwarding:
         waiter = _Forwarded(self, node, partition_id, fields[2])
         waiter.repeatable = is_query = mode in (READ, STALE)
         is_ordered = is_query or origin is None or self._arrivals.admit(origin, origin_id, node)
-        if partition is None or not is_ordered:
+        if partition is None or not (is_ordered or _may_be_overtaken(mode, code, args)):
             waiter.on_not_leader(0)
         elif mode in (WAIT, WAIT_AGAIN):
             self._wait(partition, waiter, _asked(code, triple, args, is_new=mode == WAIT), origin)
@@ -330,13 +341,24 @@ class Forwarding:
         self._send(node, [FORWARD_REPLY, partition_id, call_id, ARGUMENTS, args])
 
     def reply(
-        self, node: NodeId, partition_id: int, call_id: int, kind: int, content: object
+        self,
+        node: NodeId,
+        partition_id: int,
+        call_id: int,
+        kind: int,
+        content: object,
+        *,
+        nbytes: int = 0,
     ) -> None:
         waiting = self._waiting.get(node)
         if waiting:
             waiting.pop(call_id, None)
-        if self._network.send(node, [FORWARD_REPLY, partition_id, call_id, kind, content]):
-            self._flush_soon()
+        try:
+            if not self._send(node, [FORWARD_REPLY, partition_id, call_id, kind, content], nbytes):
+                # If too many large messages wait, the other node asks again a little later.
+                self._send(node, [FORWARD_REPLY, partition_id, call_id, UNKNOWN, 0])
+        except MessageTooLargeError:
+            self._send(node, [FORWARD_REPLY, partition_id, call_id, RESULT, TOO_LARGE_FOR_PEER])
 
 
 class _Forwarded:
@@ -370,7 +392,9 @@ class _Forwarded:
         if self.repeatable and not forwarding.has_room(node):
             self._reply(UNKNOWN, 0)
         elif forwarding.losses.get(node, 0) == self._losses:
-            forwarding.reply(node, self.partition_id, self.call_id, RESULT, result)
+            fields: Any = result  # A cast would be a call.
+            nbytes = sum(map(len, fields[2])) if len(result) == 3 and result[1] == REPLIES else 0
+            forwarding.reply(node, self.partition_id, self.call_id, RESULT, result, nbytes=nbytes)
 
     def on_arguments(self, args: tuple[object, ...]) -> None:
         """Tells the other node the resolved arguments, for retries at any leader."""
@@ -386,6 +410,14 @@ class _Forwarded:
         if self.finished:
             return
         self._forwarding.reply(self.node, self.partition_id, self.call_id, kind, content)
+
+
+def _may_be_overtaken(mode: int, code: int, args: tuple[object, ...]) -> bool:
+    """Whether it is a write that may have come in parts, and whose session remembers any result."""
+    operation = COMMANDS.get(code)
+    if mode != WRITE or operation is None or operation.waits_for is not None:
+        return False
+    return bytes_of(args) > LARGE_BYTES // 2
 
 
 def _as_tuple(items: list[object]) -> tuple[object, ...]:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.gate.refusals import SCANS_FULL, refusal_of
+from cluster.gate.refusals import SCANS_FULL, refusal_of, values_too_long
 from cluster.primitives.view import bytes_in
+from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
@@ -53,7 +54,8 @@ class Gather:
                 refusal = refusal_of(outcome)
             nbytes = bytes_in(outcome)
             if refusal is None and not self._room.has(nbytes):
-                refusal = SCANS_FULL
+                is_alone = self._room.taken == self._held_bytes and nbytes > LARGE_BYTES
+                refusal = values_too_long(self._room.bytes_max) if is_alone else SCANS_FULL
             if refusal is not None:
                 self._missing = 0
                 self._end()
@@ -69,6 +71,14 @@ class Gather:
                     self._gathered(results)
 
         return done
+
+    def replace(self, partition: int, result: tuple[object, ...]) -> None:
+        """Puts a shorter result in the place of one that is kept."""
+        if partition in self._results:
+            freed = bytes_in(self._results[partition]) - bytes_in(result)
+            self._results[partition] = result
+            self._room.give(freed)
+            self._held_bytes -= freed
 
     def _end(self) -> None:
         self._results = {}

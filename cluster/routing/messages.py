@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from cluster.raft.types import NodeId
+from flo.wire.status import Reason
 
 FORWARD: Final = 32
 FORWARD_REPLY: Final = 33
@@ -44,6 +45,11 @@ ARGUMENTS: Final = 3
 ROUTES: Final = 4
 WORKING: Final = 5
 """A reply to no call as well, which releases up to 0.16.0 drop."""
+
+TOO_LARGE_FOR_PEER: Final = (
+    int(Reason.FIELD_TOO_LONG),
+    b"a request or answer of this size is available after the upgrade of all nodes to Flo 0.17.0",
+)
 
 Send: TypeAlias = Callable[[NodeId, list[object]], bool]
 """Sends a message soon; false if the node is not connected."""

@@ -1,4 +1,5 @@
-"""Calls wait beyond their deadline for a partition whose leader says that it is at long work."""
+"""Calls wait beyond their deadline for a partition whose leader says that it is at long work,
+and for a node with which a large request or reply is being exchanged."""
 
 from __future__ import annotations
 
@@ -8,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
+    from cluster.raft.types import NodeId
     from cluster.routing.calls import Call
     from cluster.routing.partitions import LocalPartition
 
@@ -29,6 +31,7 @@ class Overtime:
         self._timeout_s = timeout_s
         self._look_at = 0.0
         self._heard_at: dict[int, float] = {}
+        self._transferred_at: dict[NodeId, float] = {}
 
     def tick(self, now: float) -> None:
         if now < self._look_at:
@@ -42,10 +45,15 @@ class Overtime:
     def hear(self, partition: int, now: float) -> None:
         self._heard_at[partition] = now
 
+    def note_transfer(self, node: NodeId, now: float) -> None:
+        self._transferred_at[node] = now
+
     def deadline_of(self, call: Call) -> float:
         """For a call whose deadline has passed. One that its client has set is final."""
-        heard_at = self._heard_at.get(call.partition)
-        if heard_at is None or call.alone_until != inf:
+        heard_at = self._heard_at.get(call.partition, -inf)
+        if call.in_progress:
+            heard_at = max(heard_at, self._transferred_at.get(call.forwarded_to, -inf))
+        if heard_at == -inf or call.alone_until != inf:
             return 0.0
         call.overtime_until = call.overtime_until or call.deadline + OVERTIME_MAX_S
         return min(heard_at + self._timeout_s, call.overtime_until)

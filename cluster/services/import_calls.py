@@ -39,11 +39,17 @@ if TYPE_CHECKING:
     from flo.wire.status import Refusal
 
 _GROUP_KINDS = (Kind.GROUP, Kind.CONSUMER, Kind.PENDING)
+_REDIS_KINDS = (Kind.KEY, Kind.VERSION, Kind.MEMBER, Kind.FIELD, Kind.SET_MEMBER, Kind.ELEMENT)
+"""Rows whose value a Redis client may have written."""
 
 
-def refuse_import(request: ImportRows, partition_count: int, limits: Limits) -> Refusal | None:
-    """Refuses names and values that no client could have stored, and rows of another partition."""
+def refuse_import(
+    request: ImportRows, partition_count: int, limits: Limits, *, is_large: bool = True
+) -> Refusal | None:
+    """Refuses names and values that no client could have stored, and rows of another partition.
+    With `is_large`, Redis clients have the limits of level 19."""
     partition, source, flags, rows = request
+    of_redis = limits.redis_value_bytes_max if is_large else limits.value_bytes_max
     if rows and is_command((IMPORT_RUNS, 0, 0, 0, source, flags, rows)):
         return _refuse_runs(request, partition_count)
     if not is_command((IMPORT_TYPES, 0, 0, 0, source, flags, rows)):
@@ -51,7 +57,9 @@ def refuse_import(request: ImportRows, partition_count: int, limits: Limits) -> 
     for _, row in rows:
         namespace, name = cast("tuple[bytes, bytes]", row[1:3])
         try:
-            _check_row(first_fields(row), limits.value_bytes_max)
+            _check_row(
+                first_fields(row), of_redis if row[0] in _REDIS_KINDS else limits.value_bytes_max
+            )
             home = stream_home(name) if SECTIONS[cast(int, row[0])] == STREAMS else name
             if partition_of(namespace, home, partition_count) != partition:
                 return refusals.lives_elsewhere(name, partition)

@@ -6,7 +6,7 @@ from time import monotonic
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from cluster.gate import refusals
-from cluster.gate.counts import DOORS, NOT_TIMED, OWN
+from cluster.gate.counts import DOORS, NOT_TIMED, OWN, RESP
 from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.levels import ORIGINS
 from cluster.primitives.kv.kept import COUNTER
@@ -75,7 +75,7 @@ if TYPE_CHECKING:
     from cluster.config.node import Limits
     from cluster.control.keyring import Keyring
     from cluster.gate.admission import Admission
-    from cluster.gate.ask import Ask
+    from cluster.gate.ask import Ask, Asker
     from cluster.primitives.operation import Arguments, DoneCallback
     from cluster.primitives.view import Result
     from cluster.routing.dispatch import Dispatcher
@@ -124,6 +124,7 @@ class Router:
         self._rng = rng
         self._limits = limits
         self._answer_bytes_max: int = limits.answer_bytes_max
+        self._redis_value_bytes_max: int = limits.redis_value_bytes_max
         self.admission = admission
         self._routes: dict[str, dict[type, Route]] = {door: {} for door in (*DOORS, OWN)}
         self._homes = Homes(partition_count)
@@ -232,7 +233,7 @@ class Router:
         if operation.bounded:
             args = (*args, min(self._answer_bytes_max, ask.asker.answer_bytes_max))
         elif operation.grows:
-            args = (*args, min(self._limits.value_bytes_max, ask.asker.value_bytes_max))
+            args = (*args, self._value_bytes_max(ask.asker))
         assert not wait_ms or topics_of(operation.code, args), f"{operation.code:#x} has no topics"
         if operation.slot is None:
             partition = self._homes.partition_of(body.namespace, name_of(body))
@@ -245,6 +246,11 @@ class Router:
         else:
             call = dispatcher.read(partition, code, args, ask.context, finished, wait_s=wait_s)
         return call if wait_ms else None
+
+    def _value_bytes_max(self, asker: "Asker") -> int:
+        if asker.door == RESP and self.admission.large_redis.is_allowed():
+            return self._redis_value_bytes_max
+        return min(int(self._limits.value_bytes_max), asker.value_bytes_max)
 
     def _new_route(self, door: str, request: type) -> Route:
         route = Route(request, self.admission.counts.of_request(door, request))
@@ -348,7 +354,8 @@ class Router:
         if body.partition >= self._partition_count:
             done(self._no_such_partition(body.partition))
             return
-        refusal = refuse_import(body, self._partition_count, self._limits)
+        is_large = self.admission.large_redis.is_allowed()
+        refusal = refuse_import(body, self._partition_count, self._limits, is_large=is_large)
         if refusal is not None:
             done(refusal)
             return

@@ -3,24 +3,51 @@
 from __future__ import annotations
 
 import heapq
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.kv.queries import SCAN
 from cluster.routing.gather import Gather
+from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.messages import core as wire
+from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from cluster.config.node import Limits
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import DoneCallback
+    from cluster.routing.calls import Outcome
     from cluster.routing.dispatch import Dispatcher
     from cluster.services.scan_cursors import ScanCursors
     from cluster.util.byte_budget import Room
 
 
 _LIMIT_DEFAULT = 100
+
+
+class _LargeValues:
+    """Keeps only the first of the large values with which the pages of partitions begin. The others
+    belong to later pages, and all of them might exceed the budget."""
+
+    def __init__(self, gather: Gather) -> None:
+        self._gather = gather
+        self._first: tuple[bytes, int] | None = None
+        """Its key and partition."""
+
+    def take(self, partition: int, outcome: Outcome) -> None:
+        is_page = not isinstance(outcome, Refusal) and outcome[0] == 0
+        entries = cast("Sequence[tuple[bytes, bytes]]", outcome[1] if is_page else ())
+        if entries and len(entries[0][1]) > LARGE_BYTES:
+            key, first = entries[0][0], self._first
+            if first is not None and first[0] < key:
+                outcome = (0, (), first[0])
+            else:
+                self._first = (key, partition)
+                if first is not None:
+                    self._gather.replace(first[1], (0, (), key))
+        self._gather.slot(partition)(outcome)
 
 
 class Scans:
@@ -80,8 +107,9 @@ class Scans:
     def _ask_all(self, ask: Ask, after: bytes, limit: int, gather: Gather) -> None:
         body = cast(wire.KvScan, ask.body)
         args = (body.namespace, body.prefix, after, limit, self._bytes_max, body.keys_only)
+        large = _LargeValues(gather)
         for partition in range(self._partition_count):
-            slot = gather.slot(partition)
+            slot = partial(large.take, partition)
             self._dispatcher.read(partition, SCAN, args, ask.context, slot)
         gather.start()
 

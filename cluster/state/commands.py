@@ -59,6 +59,11 @@ def encode_entry(stamp_ms: int, commands: Sequence[Command]) -> bytes:
     return pack((ENTRY_VERSION, stamp_ms, commands))
 
 
+def entry_head(stamp_ms: int) -> bytes:
+    """What precedes the array of commands in a payload."""
+    return encode_entry(stamp_ms, ())[:-1]
+
+
 def decode_entry(
     payload: bytes, field_counts: dict[int, int]
 ) -> tuple[int, tuple[DecodedCommand, ...]]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from cluster.levels import FIRST, NEWEST, decode_level, founds, too_new
+from cluster.levels import FIRST, LARGE_REDIS, NEWEST, decode_level, founds, too_new
 from cluster.state.checksum import seal, unseal
 from cluster.state.commands import EMPTY, FROZEN, decode_entry
 from cluster.state.errors import UnknownCommand
@@ -194,6 +194,7 @@ class StateMachine:
         if level > self._newest_level:
             raise UnknownCommand(too_new("the state of this partition", level, release))
         self._context.level = level
+        self._context.sessions.keeps_large = level >= LARGE_REDIS
 
     def finish(self, txn: WriteTransaction) -> None:
         """Writes rows that change with most entries, once for all entries since the last call."""

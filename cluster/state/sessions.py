@@ -37,6 +37,10 @@ RESULTS_MAX: Final = 65_536
 RESULTS_BYTES_MAX = 16 << 20
 """Limits per session: number of stored results, and bytes of messages or replies in them. Beyond
 either, new commands of the session are refused."""
+_LARGE_RESULT_BYTES: Final = 1 << 20
+LARGE_RESULTS_BYTES_MAX = 256 << 20
+"""From level 19 on, results above the first size have this further room. All Redis clients of a
+node share a session, which one reply would fill."""
 PURGE_ROWS_MAX: Final = 256
 """Rows of expired sessions that one log entry may delete."""
 
@@ -82,6 +86,7 @@ class _Session:
         "floor",
         "id",
         "is_changed",
+        "large_bytes",
         "last_stamp_ms",
         "nbytes",
         "ran",
@@ -99,7 +104,14 @@ class _Session:
         self.rows: list[_Row] = []
         self.ran: _Row | None = None
         self.nbytes = 0
+        self.large_bytes = 0
         self.is_changed = False
+
+    def count(self, nbytes: int, sign: int) -> None:
+        """Adds or takes away the size of a result."""
+        self.nbytes += sign * nbytes
+        if nbytes > _LARGE_RESULT_BYTES:
+            self.large_bytes += sign * nbytes
 
     def add_row(self, row: _Row) -> None:
         """Adds the row of an entry, whose results must be in `results` already."""
@@ -114,7 +126,7 @@ class _Session:
         results = self.results
         for sequence in row.sequences:
             if self.nbytes:
-                self.nbytes -= _bytes_in(results[sequence])
+                self.count(_bytes_in(results[sequence]), -1)
             del results[sequence]
 
 
@@ -131,6 +143,8 @@ class Sessions:
         self._sessions_max = sessions_max
         self._results_max = results_max
         self._stamp_ms = 0
+        self.keeps_large = False
+        """Whether the level allows `LARGE_RESULTS_BYTES_MAX`."""
         self._clear()
 
     def _clear(self) -> None:
@@ -170,7 +184,8 @@ class Sessions:
         if not results or max(results) < session.floor:
             raise corrupt(Table.RESULTS, key, "results that should have been removed")
         session.results.update(results)
-        session.nbytes += sum(map(_bytes_in, results.values()))
+        for result in results.values():
+            session.count(_bytes_in(result), 1)
         session.add_row(_Row(index, list(results), max(results)))
         self._written_index = max(self._written_index, index)
 
@@ -201,7 +216,8 @@ class Sessions:
         if len(results) >= self._results_max:
             return _TOO_MANY_RESULTS
         if session.nbytes and session.nbytes >= RESULTS_BYTES_MAX:
-            return _TOO_MANY_RESULTS
+            apart = min(session.large_bytes, LARGE_RESULTS_BYTES_MAX) if self.keeps_large else 0
+            return _TOO_MANY_RESULTS if session.nbytes - apart >= RESULTS_BYTES_MAX else None
         return None
 
     def recall(self, session_id: int, sequence: int, stamp_ms: int) -> Result | None:
@@ -229,7 +245,7 @@ class Sessions:
                 row.last = sequence
         if len(result) > 2:
             nbytes = _bytes_in(result)
-            session.nbytes += nbytes
+            session.count(nbytes, 1)
             self.kept_bytes += nbytes
 
     def open(self, token: int, *, may_hide: bool = False) -> Result:

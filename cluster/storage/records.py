@@ -41,6 +41,9 @@ LEVEL_KIND: Final = 4
 other meanings in the consensus library, so peers must never send them.)"""
 CONFIGURATION_KIND: Final = 5
 """First byte of an entry that names the group's replicas: see `cluster/raft/configuration.py`."""
+PART_KIND: Final = 6
+JOIN_KIND: Final = 7
+"""From level 19 on: first bytes of the entries of a large batch, see `cluster/state/parts.py`."""
 
 GROUP_ID_MAX: Final = 0xFFFF
 

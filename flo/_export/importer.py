@@ -40,6 +40,8 @@ from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.routing import partition_of_slot, stream_home
 
 _BATCH_ROWS, _BATCH_BYTES = 500, 256 << 10
+_LARGE_ROW_BYTES, _LARGE_ROW_MS = 2 << 20, 45_000
+"""A longer row, which only Redis clients write, has at least this time."""
 
 _BATCHES_MAX = 2
 """Limit on concurrent batches, which leaves the nodes time for other clients."""
@@ -224,7 +226,10 @@ class _Import:
 
     async def send(self, partition: int, rows: tuple[Numbered, ...], flags: int) -> Imported:
         request = ImportRows(partition, self._source, flags, rows)
-        return cast(Imported, await self._caller.call(request, partition=partition, is_write=True))
+        is_large = len(rows) == 1 and _bytes_of(rows[0][1]) > _LARGE_ROW_BYTES
+        timeout_ms = max(_LARGE_ROW_MS, self._caller.timeout_ms) if is_large else None
+        call = self._caller.call(request, partition=partition, is_write=True, timeout_ms=timeout_ms)
+        return cast(Imported, await call)
 
     def result(self) -> ImportResult:
         written, there, existing, left, expired, refused = self._counts

@@ -76,6 +76,7 @@ class Caller:
         self.partition_of = router.partition_of
         self._reporter = reporter
         self._timeout_s = timeout_s(timeout_ms)
+        self.timeout_ms = round(1000 * self._timeout_s)
         self._retry = retry
         self._in_flight_max = in_flight_max
         self._watch = watch

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 UNANSWERED_MAX = 20_000
 UNSENT_BYTES_MAX = 4 << 20
 # What arrives within a second, also over slow networks, and is not too much for a node to read.
+_UPLOAD_BYTES_PER_S = 2 << 20
 _SENT_SOON_BYTES = 256 << 10
 # After so many requests that each were alone on the connection, the next one is not expected to
 # have others to share a write with.
@@ -230,12 +231,19 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
     def silence_s(self, now: float) -> float:
         if not self._replies:
             return 0.0
-        return now - max(self._last_received_s, self._busy_since_s)
+        return now - max(self._last_received_s, self._busy_since_s) - self._upload_s()
 
     def overdue_s(self, now: float) -> float:
         if len(self._replies) == len(self._waiting):
             return 0.0
-        return now - max(self._last_received_s, self._owing_since_s)
+        return now - max(self._last_received_s, self._owing_since_s) - self._upload_s()
+
+    def _upload_s(self) -> float:
+        """How long pings may wait behind unanswered imports of large Redis values."""
+        if not self._long:
+            return 0.0
+        sizes = [self._long[each] for each in self._long.keys() & self._replies.keys()]
+        return sum([each for each in sizes if each > _UPLOAD_BYTES_PER_S]) / _UPLOAD_BYTES_PER_S
 
     @property
     def answers_soon(self) -> bool:

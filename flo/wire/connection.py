@@ -31,6 +31,8 @@ from flo.wire.tuples import build
 from flo.wire.unserved import not_served
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from flo.wire.codec.op import Op
     from flo.wire.messages.core import Body, CallContext
 
@@ -99,7 +101,7 @@ class ServerConnection:
     """Decodes requests of both revisions from one connection's bytes.
 
     It never raises, whatever the input, and buffers only the start of one frame: at most
-    `max_frame_bytes` (for an import, one value more) and one read. A longer frame is refused after
+    `max_frame_bytes` (for an import, more) and one read. A longer frame is refused after
     reading past it, and one that is much longer from its header, which ends the connection.
     """
 
@@ -112,6 +114,7 @@ class ServerConnection:
         "_payload_bytes_max",
         "_value_bytes_max",
         "_variants",
+        "large_import_bytes",
     )
 
     def __init__(
@@ -133,6 +136,8 @@ class ServerConnection:
         self._import_bytes_max = self._payload_bytes_max + max_value_bytes
         """An imported row of a hash has a field and a value, and each may have the largest size."""
         self._value_bytes_max = max_value_bytes
+        self.large_import_bytes: Callable[[], int] | None = None
+        """Returns by how much an import of this client may be longer than that."""
 
     @property
     def closed(self) -> bool:
@@ -165,12 +170,12 @@ class ServerConnection:
             header: _Header = _unpack_header(joined, at)
             magic, length, _, crc, code, version, _, _ = header
             end = at + HEADER_BYTES + length
-            most = self._import_bytes_max if code == _IMPORT else self._payload_bytes_max
+            most = self._import_limit() if code == _IMPORT else self._payload_bytes_max
             if magic != MAGIC or not 1 <= version <= 2 or length > most:
                 if magic == MAGIC and 1 <= version <= 2 and self._may_read_past(length):
                     self._oversized = Oversized(joined[at : at + HEADER_BYTES])
                     return joined[at + HEADER_BYTES :]
-                return self._end(items, _no_frame(joined[at:end], self._payload_bytes_max))
+                return self._end(items, _no_frame(joined[at:end], most))
             if end > size:
                 self._buffer.keep(joined, at, needed=end - at)
                 return b""
@@ -187,6 +192,10 @@ class ServerConnection:
                 return self._end(items, _no_frame(part, self._payload_bytes_max))
             self._buffer.keep(joined, at, needed=0)
         return b""
+
+    def _import_limit(self) -> int:
+        more = self.large_import_bytes
+        return self._import_bytes_max + (0 if more is None else more())
 
     def _may_read_past(self, length: int) -> bool:
         return length <= self._payload_bytes_max + DISCARDED_BYTES_MAX

@@ -86,7 +86,7 @@ async def test_a_client_that_never_reads_is_stopped_and_disconnected(connect):
     ("sent", "problem"),
     [
         (b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$600000000\r\n", b"invalid bulk length"),
-        (b"*1048577\r\n", b"invalid multibulk length"),
+        (b"*16777217\r\n", b"invalid multibulk length"),
         (b"*" + b"0" * 100, b"invalid multibulk length"),
         (b"*1\r\n*1\r\n", b"expected '$', got '*'"),
         (b'ECHO "a\r\n', b"unbalanced quotes in request"),
@@ -103,12 +103,12 @@ async def test_a_protocol_error_ends_the_connection_after_the_earlier_replies(
 
 
 async def test_the_connection_outlasts_commands_beyond_a_limit(connect):
-    talk, value = await connect(), bytes(1 << 20)
+    talk, value = await connect(), bytes(9 << 20)
     for command, problem in (
-        (["SET", "k", value * 2], b"the value has 2097152 bytes: this cluster takes 1048576"),
+        (["SET", "k", value * 2], b"the value has 18874368 bytes: this cluster takes 16777216"),
         (["GET", "k" * 5000], b"the key has 5000 bytes: at most 4085"),
-        (["MSET", *("k", value) * 4], b"the command has more than 3145728 bytes"),
-        (["DEL", *[b"k"] * 1_000_000], b"too many elements"),
+        (["MSET", *("k", value) * 4], b"the command has more than 33554432 bytes"),
+        (["BLPOP", *["k" * 4000] * 600, "1"], b"a blocking command has at most 2097152 bytes"),
         ("SETRANGE k 500000000 x", b"the value has 500000001 bytes"),
     ):
         assert (await talk.line(command)).startswith(b"-ERR " + problem)
@@ -122,6 +122,32 @@ async def test_clients_that_wait_for_memory_all_get_their_turn(connect):
         talk.writer.write(encoded(["SET", "k", bytes(20_000 + 3000 * number)]) * 10)
     for talk in talks:
         assert await talk.reader.readexactly(50) == b"+OK\r\n" * 10
+
+
+@pytest.mark.parametrize("limits", [Limits(requests_bytes_max=1 << 20)])
+async def test_transactions_beyond_the_budget_are_read_one_at_a_time(node, connect):
+    intake, held = node._core._gateway.intake, []
+    talks = [await connect() for _ in range(12)]
+    for talk in talks:
+        talk.writer.write(encoded("MULTI", *[["SET", "k", bytes(10_000)]] * 100, "EXEC"))
+    expected = b"+OK\r\n" + b"+QUEUED\r\n" * 100 + b"*100\r\n" + b"+OK\r\n" * 100
+    reading = asyncio.gather(*[talk.reader.readexactly(len(expected)) for talk in talks])
+    while not reading.done():
+        held.append(intake.held_bytes)
+        await asyncio.sleep(0)
+    assert await reading == [expected] * 12
+    assert max(held) < 4 << 20
+
+
+@pytest.mark.parametrize("limits", [Limits(answers_bytes_max=8 << 20)])
+async def test_an_unread_large_reply_holds_up_only_other_large_ones(connect):
+    deaf, other = await connect(), await connect()
+    await other.line("SETRANGE k 15999999 x")
+    assert await deaf.line("MGET k k k") == b"*3\r\n"
+    assert await other.line("STRLEN k") == b":16000000\r\n"
+    assert b"too many unread answers" in await other.line("GET k")
+    await deaf.reader.readexactly(3 * len(bulk(bytes(16_000_000))))
+    assert await (await connect()).line("GET k") == b"$16000000\r\n"
 
 
 async def test_a_client_disconnects_another(connect):

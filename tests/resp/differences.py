@@ -67,7 +67,7 @@ DIFFERENCES = {
         (f"KEYS {'k' * 4097}", "-ERR the pattern has 4097 bytes"),
         (f"CLIENT SETNAME {'k' * 513}", "-ERR Client names can have at most 512"),
         (f"EXPIRE a 1 {'k' * 129}", f"-ERR Unsupported option {'k' * 128}\r\n"),
-        ("SETRANGE a 1048576 x", "-ERR the value has 1048577 bytes"),
+        ("SETRANGE a 16777216 x", "-ERR the value has 16777217 bytes"),
         ("ZADD z 1 a; ZRANDMEMBER z -2000001", "-ERR too many elements"),
         (f"MULTI; {'INCRBYFLOAT a 1e-4900;' * 480} EXEC", "-ERR not run: too much data"),
     ],

@@ -136,7 +136,7 @@ def test_names_have_limits_and_a_refused_command_subscribes_to_nothing(flo):
     assert in_multi.texts == [b"0", too_long, b"0"]
     for line in ("PSUBSCRIBE a", "PUBSUB CHANNELS"):
         assert flo.call(line, glob).text == b"ERR the pattern has 1025 bytes: at most 1024"
-    assert b"value_bytes_max" in flo.call("PUBLISH a", bytes(2 << 20)).text
+    assert b"value_bytes_max" in flo.call("PUBLISH a", bytes(17 << 20)).text
     assert b" sub=0 psub=0 " in flo.call("CLIENT INFO").text
 
 

@@ -90,6 +90,9 @@ class NodeNetwork:
     def send(self, node_id: "NodeId", message: "list[object] | tuple[object, ...]") -> bool:
         return self.send_packed(node_id, pack_message(message))
 
+    def send_large(self, node_id, message, nbytes):
+        return self.send(node_id, message)
+
     def send_packed(self, node_id: "NodeId", packed: bytes) -> bool:
         self._world.sends(self._node_id, packed)
         link = self._links.get(node_id)

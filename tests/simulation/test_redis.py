@@ -7,6 +7,7 @@ import pytest
 from cluster.partition.rounds import Rounds
 from cluster.primitives.redis import operations, rounds
 from cluster.primitives.table import RULES
+from cluster.storage.records import JOIN_KIND
 from tests.simulation import ablations
 from tests.simulation.kit import run
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
@@ -58,6 +59,18 @@ def test_work_that_takes_many_turns(seed: int, monkeypatch: pytest.MonkeyPatch) 
     rest_everywhere(monkeypatch, steps=(2, 9)[seed % 2], store_bytes=6000)
     simulation = run(plan_of(seed, 3, has_redis=True))
     assert simulation.crowd.redis.evidence["EVAL"]
+
+
+@pytest.mark.parametrize(
+    "seed", [0, 1, 2, *[pytest.param(n, marks=pytest.mark.long) for n in range(3, 60)]]
+)
+def test_batches_in_parts(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Most requests count as large, so crashes, elections and snapshots meet them halfway."""
+    monkeypatch.setattr("cluster.partition.proposing.WHOLE_BYTES_MAX", 120)
+    monkeypatch.setattr("cluster.partition.staging.PART_BYTES", 40)
+    simulation = run(plan_of(seed, 3, has_redis=True))
+    entries = [entry for log in simulation.world.committed.values() for entry in log.values()]
+    assert any(entry.data[0] == JOIN_KIND for entry in entries)
 
 
 def test_stored_plan_replays_exactly() -> None:

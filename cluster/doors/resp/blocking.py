@@ -11,7 +11,7 @@ from cluster.doors.resp.steps import ASKER, RefusedError, request, values_of
 from cluster.gate.ask import Ask
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis.operations import NOTHING_CAME
-from cluster.primitives.redis.replies import null_array
+from cluster.primitives.redis.replies import CommandError, null_array
 from cluster.primitives.redis.waits import WAITED, blocking_of
 from cluster.state.packing import pack
 from flo.wire.limits import WAIT_MS_MAX
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
 logger: Final = logging.getLogger("flo.gateway")
 
+COMMAND_BYTES_MAX: Final = 2 << 20
+"""Blocking calls keep their order between nodes, so they cannot go in parts."""
 _LOST: Final = "what was popped for a disconnected Redis client may be lost: %s"
 
 
@@ -40,6 +42,8 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
     """
     assert row.blocks is not None, "this command never waits"
     space, flags, packed = client.space, client.flags, pack((words,))
+    if len(packed) > COMMAND_BYTES_MAX:
+        raise CommandError(f"ERR a blocking command has at most {COMMAND_BYTES_MAX} bytes")
     known = blocking_of(space.namespace, flags, packed).wait
     wait = known if known.keys else row.blocks(words)
     home = space.partition if space.is_tagged else space.common_home(row.keys_in(words))

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
     from cluster.config.node import NodeConfig
     from cluster.doors.door import Link
+    from cluster.doors.resp.steps import NodeCommand
     from cluster.doors.runner import RequestRunner
     from cluster.gate.counts import Tally
     from cluster.primitives.redis.command import Command, Words
@@ -99,11 +100,17 @@ class Transaction:
     """From the first WATCH or MULTI to its end."""
 
     __slots__ = (
+        "at_node",
+        "count",
+        "home",
         "is_open",
         "is_refused",
         "is_spoiled",
+        "is_too_large",
+        "keys",
         "nbytes",
-        "queued",
+        "packed",
+        "rows",
         "space",
         "watched",
         "watched_bytes",
@@ -117,9 +124,22 @@ class Transaction:
         self.is_spoiled = False
         """A WATCH has failed, so nobody knows whether its keys change."""
         self.is_open = False
-        self.queued: list[tuple[Command, Words]] = []
+        self.packed: list[bytes] = []
+        """The commands for the partition. They are prepared as they come, so EXEC is short."""
+        self.at_node: list[tuple[int, NodeCommand, Words]] = []
+        """The others, with their places among all."""
+        self.rows: dict[Command, Words] = {}
+        """Those of `packed`, with their names."""
+        self.keys: list[bytes] = []
+        """Where keys are spread: the first one, and the first that lives in another partition."""
+        self.home = 0
+        """The partition of the last of these."""
+        self.count = 0
         self.words = 0
         self.nbytes = 0
+        """Of the commands; see `bytes_in`."""
+        self.is_too_large = False
+        """Its commands are dropped."""
         self.is_refused = False
         """A command could not be queued."""
 
@@ -163,6 +183,11 @@ class Client:
     @property
     def flags(self) -> int:
         return self.space.flags | RESP3 if self.resp3 else self.space.flags
+
+    @property
+    def is_large(self) -> bool:
+        """Whether it has the limits of level 19."""
+        return self.runner.admission.large_redis.is_allowed()
 
     @property
     def is_queueing(self) -> bool:

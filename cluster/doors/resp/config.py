@@ -30,6 +30,7 @@ _PATTERN_BYTES_MAX: Final = 512
 
 def _get(client: Client, words: Words) -> bytes | Steps[bytes]:
     limits = client.server.config.limits
+    value_bytes_max = limits.redis_value_bytes_max if client.is_large else limits.value_bytes_max
     settings = {
         b"appendonly": b"yes",
         b"appendfsync": b"always",
@@ -39,7 +40,7 @@ def _get(client: Client, words: Words) -> bytes | Steps[bytes]:
         b"maxmemory": b"0",
         b"maxmemory-policy": b"noeviction",
         _EVENTS: b"",
-        b"proto-max-bulk-len": b"%d" % limits.value_bytes_max,
+        b"proto-max-bulk-len": b"%d" % value_bytes_max,
         b"timeout": b"0",
     }
     if sum(len(word) + 1 for word in words[2:]) > _PATTERN_BYTES_MAX:

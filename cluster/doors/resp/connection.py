@@ -173,7 +173,7 @@ def _line(client: Client) -> bytes:
         f" age={int(now - client.connected_at)} idle={int(now - client.heard_at)}"
         f" flags={flags} db={client.number} sub={len(client.names[CHANNEL])}"
         f" psub={len(client.names[PATTERN])} ssub={len(client.names[SHARD])}"
-        f" multi={-1 if transaction is None else len(transaction.queued)}"
+        f" multi={-1 if transaction is None else transaction.count}"
         " qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem=0 user=default"
         f" resp={3 if client.resp3 else 2} lib-name={client.library[b'lib-name'].decode()}"
         f" lib-ver={client.library[b'lib-ver'].decode()}\n"

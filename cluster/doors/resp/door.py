@@ -13,7 +13,7 @@ from cluster.doors.door import Received, Replied, SerialDoor
 from cluster.doors.resp import blocking, pubsub, transactions
 from cluster.doors.resp.client import Client
 from cluster.doors.resp.errors import NO_AUTH, refused
-from cluster.doors.resp.reader import WORD_MEMORY, Fault, Reader, bytes_in
+from cluster.doors.resp.reader import Fault, Reader, bytes_in
 from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError
@@ -65,7 +65,8 @@ class RespDoor(SerialDoor):
         self.awaited = 0
         self._client = Client(server, runner, link, self._wake)
         self._queue: deque[Words | Fault] = deque()
-        self._reader = Reader(self._queue, server.config.limits.value_bytes_max)
+        limits = server.config.limits
+        self._reader = Reader(self._queue, limits.value_bytes_max, limits.redis_value_bytes_max)
         self._burst = self._client.burst
         self._batch: list[Words] = []
         self._counts = runner.admission.counts
@@ -92,8 +93,7 @@ class RespDoor(SerialDoor):
         open_one = self._client.transaction
         if open_one is None:
             return self._reader.buffered_bytes
-        words = WORD_MEMORY * (open_one.words + len(open_one.watched))
-        return self._reader.buffered_bytes + open_one.nbytes + open_one.watched_bytes + words
+        return self._reader.buffered_bytes + transactions.memory_of(open_one)
 
     @property
     def has_backlog(self) -> bool:
@@ -105,6 +105,8 @@ class RespDoor(SerialDoor):
         client, reader, queue = self._client, self._reader, self._queue
         if data:
             client.heard_at = client.server.clock.monotonic()
+            if not reader.is_large and client.is_large:
+                reader.enlarge()
             reader.feed(data)
             last = queue[-1] if queue and not reader.buffered_bytes else ()
             self._burst.add(len(data), () if isinstance(last, Fault) else last)

@@ -5,20 +5,25 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.doors.resp.inline import ProtocolError, read_inline
+from cluster.gate.large_redis import AFTER_UPGRADE
 from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.redis.replies import shown, too_long
+from flo.wire.messages.redis import LARGE_REQUEST_BYTES_MAX, LARGE_WORDS_MAX
 
 if TYPE_CHECKING:
     from collections import deque
 
     from cluster.primitives.redis.command import Words
 
-ARRAY_MAX: Final = 1 << 20
+ARRAY_MAX: Final = 1 << 24
 BULK_BYTES_MAX: Final = 512 << 20
 """A request that announces more is a protocol error."""
 WORDS_MAX: Final = 2 * SMALL.elements + 8
 COMMAND_BYTES_MAX: Final = 3 << 20
-"""A larger command would not fit in a log entry. It is refused at once, and its rest skipped."""
+"""Below level 19 a command must fit in a log entry. A larger one is refused at once, and its rest
+skipped."""
+SPARE_BYTES: Final = 16 << 10
+"""So that the longest values fit, with their keys and a few short commands."""
 WORD_BYTES: Final = 5
 """What a word takes in the log beside its content."""
 WORD_MEMORY: Final = 48
@@ -51,6 +56,7 @@ class Reader:
         "_found",
         "_is_over",
         "_is_refused",
+        "_later_value_bytes_max",
         "_left",
         "_length",
         "_nbytes",
@@ -59,10 +65,16 @@ class Reader:
         "_value_bytes_max",
         "_words",
         "buffered_bytes",
+        "is_large",
     )
 
-    def __init__(self, found: deque[Words | Fault], value_bytes_max: int) -> None:
+    def __init__(
+        self, found: deque[Words | Fault], value_bytes_max: int, later_value_bytes_max: int = 0
+    ) -> None:
+        """`later_value_bytes_max` holds after `enlarge`."""
         self._found = found
+        self._later_value_bytes_max = later_value_bytes_max or value_bytes_max
+        self.is_large = False
         self._value_bytes_max = value_bytes_max
         self._rest: bytearray | None = None
         """The beginning of a line or a word."""
@@ -76,6 +88,10 @@ class Reader:
         self._is_refused = False
         self._is_over = False
         self.buffered_bytes = 0
+
+    def enlarge(self) -> None:
+        """Changes to the limits of level 19."""
+        self.is_large, self._value_bytes_max = True, self._later_value_bytes_max
 
     def feed(self, data: bytes) -> None:
         if self._is_over:
@@ -111,7 +127,8 @@ class Reader:
             self._rest.extend(data)
             if len(self._rest) < self._length + 2:
                 return
-            data, self._rest = bytes(self._rest), None
+            rest, self._rest = self._rest, None
+            data = self._take_word(rest) if self._length > _SHORT_BYTES else bytes(rest)
         try:
             at = self._parse(data)
         except ProtocolError as error:
@@ -121,6 +138,14 @@ class Reader:
             return
         if at < len(data):
             self._rest = bytearray(data[at:])
+
+    def _take_word(self, rest: bytearray) -> bytes:
+        """Takes a long word with one copy, and returns what follows."""
+        end = self._length
+        if rest[end] != _CR or rest[end + 1] != _LF:
+            return bytes(rest)
+        self._end_word(bytes(memoryview(rest)[:end]))
+        return bytes(rest[end + 2 :])
 
     def _parse(self, data: bytes) -> int:
         """Returns where an incomplete line or word begins."""
@@ -175,17 +200,26 @@ class Reader:
     def _begin_command(self, count: int) -> None:
         self._left = count
         self._is_refused = False
-        if count > WORDS_MAX:
-            self._refuse(SMALL.too_many)
+        if count > LARGE_WORDS_MAX and self.is_large:
+            self._refuse(f"ERR too many elements: a command has at most {LARGE_WORDS_MAX} words")
+        elif count > WORDS_MAX and not self.is_large:
+            self._refuse(SMALL.too_many + AFTER_UPGRADE)
 
     def _begin_word(self, length: int) -> None:
         self._length = length
         if self._is_refused:
             return
         if length > self._value_bytes_max and length > _SHORT_BYTES:
-            self._refuse(too_long(length, self._value_bytes_max))
+            hope = AFTER_UPGRADE if length <= self._later_value_bytes_max else ""
+            self._refuse(too_long(length, self._value_bytes_max) + hope)
         elif self._nbytes + length > COMMAND_BYTES_MAX:
-            self._refuse(f"ERR the command has more than {COMMAND_BYTES_MAX} bytes: split it")
+            self._check_size(self._nbytes - WORD_BYTES * len(self._words) + length)
+
+    def _check_size(self, nbytes: int) -> None:
+        most = LARGE_REQUEST_BYTES_MAX if self.is_large else COMMAND_BYTES_MAX
+        if not self.is_large or nbytes > most + SPARE_BYTES:
+            hope = "" if self.is_large else AFTER_UPGRADE
+            self._refuse(f"ERR the command has more than {most} bytes: split it{hope}")
 
     def _end_word(self, word: bytes) -> None:
         self._length = -1

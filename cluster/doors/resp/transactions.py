@@ -2,29 +2,42 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.resp.client import Transaction
 from cluster.doors.resp.errors import refused
 from cluster.doors.resp.pubsub import SUBSCRIBING, is_publication, publish_all, without_publications
-from cluster.doors.resp.reader import bytes_in
+from cluster.doors.resp.reader import SPARE_BYTES, WORD_BYTES, WORD_MEMORY, bytes_in
 from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, request, run_all, values_of
 from cluster.gate.ask import Ask
+from cluster.gate.large_redis import AFTER_UPGRADE
+from cluster.peers.packing import array_header
 from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array, wrong_arity
 from cluster.state.packing import pack
-from flo.wire.messages.redis import ATOMIC, COMMANDS_MAX, SCRIPTED, RedisRead, RedisWrite
+from flo.wire.messages.redis import (
+    ATOMIC,
+    COMMANDS_MAX,
+    LARGE_COMMANDS_MAX,
+    LARGE_REQUEST_BYTES_MAX,
+    LARGE_WORDS_MAX,
+    SCRIPTED,
+    RedisRead,
+    RedisWrite,
+)
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
-    from cluster.doors.resp.client import Client
+    from cluster.doors.resp.client import Client, Space
     from cluster.doors.resp.steps import Steps
     from cluster.primitives.redis.command import Command, Words
 
 BYTES_MAX: Final = 1 << 20
-"""Of the commands, if `value_bytes_max` is not more, and of the watched keys."""
-_SPARE_BYTES: Final = 16 << 10
-"""So that the longest value fits, with its key and a few short commands."""
+"""Below level 19: of the commands, if `value_bytes_max` is not more, and of the watched keys."""
+WATCHED_BYTES_MAX: Final = 16 << 20
+_NAMES_BYTES: Final = 32
+"""What each command of a large transaction may have beyond the limit, for its name and key."""
 _NODE_BYTES_MAX: Final = 2 << 20
 """Of the replies that the node adds itself."""
 _ADMIN_BYTES: Final = 32 << 10
@@ -45,9 +58,12 @@ def watch(client: Client, words: Words) -> Steps[bytes]:
     watched = transaction.watched
     new = tuple([key for key in dict.fromkeys(words[1:]) if key not in watched])
     nbytes = transaction.watched_bytes + bytes_in(new)
-    if len(watched) + len(new) > COMMANDS_MAX or nbytes > BYTES_MAX:
+    count_max = LARGE_COMMANDS_MAX if client.is_large else COMMANDS_MAX
+    bytes_max = WATCHED_BYTES_MAX if client.is_large else BYTES_MAX
+    if len(watched) + len(new) > count_max or nbytes > bytes_max:
+        hope = "" if client.is_large else AFTER_UPGRADE
         raise CommandError(
-            f"ERR too many watched keys: at most {COMMANDS_MAX}, of {BYTES_MAX} bytes"
+            f"ERR too many watched keys: at most {count_max}, of {bytes_max} bytes{hope}"
         )
     if new:
         home = client.space.common_home((next(iter(watched), new[0]), *new))
@@ -86,11 +102,40 @@ def queue(client: Client, row: Command, words: Words) -> bytes:
         return refuse(client, "ERR Command not allowed inside a transaction")
     if row.run is not None and not row.has_keys and not client.space.is_tagged:
         return refuse(client, f"CROSSSLOT '{row.name}' needs all partitions: send it outside MULTI")
-    if not _is_too_large(client, transaction):
-        transaction.queued.append((row, words))
+    transaction.count += 1
+    if not transaction.is_too_large:
         transaction.words += len(words)
         transaction.nbytes += bytes_in(words)
+        if _is_too_large(client, transaction):
+            transaction.is_too_large, transaction.packed, transaction.at_node = True, [], []
+        else:
+            _keep(client.space, transaction, row, words)
     return b"+QUEUED\r\n"
+
+
+def _keep(space: Space, transaction: Transaction, row: Command, words: Words) -> None:
+    if isinstance(row, NodeCommand):
+        transaction.at_node.append((transaction.count - 1, row, words))
+        return
+    transaction.rows[row] = words[:1]
+    transaction.packed.append(pack(words))
+    keys = transaction.keys
+    if space.is_tagged or len(keys) > 1:
+        return
+    for key in row.keys_in(words):
+        if not keys or space.home_of(key) != transaction.home:
+            keys.append(key)
+            transaction.home = space.home_of(key)
+            if len(keys) > 1:
+                return
+
+
+def memory_of(transaction: Transaction) -> int:
+    watched = transaction.watched_bytes + WORD_MEMORY * len(transaction.watched)
+    if transaction.is_too_large:
+        return watched
+    objects = transaction.words if transaction.at_node else transaction.count
+    return watched + transaction.nbytes + WORD_MEMORY * objects
 
 
 def refuse(client: Client, text: str, row: Command | None = None) -> bytes:
@@ -113,13 +158,27 @@ def spoil(client: Client, *, is_watch: bool) -> None:
         client.transaction.is_spoiled = True
 
 
-def _bytes_max(client: Client) -> int:
+def _small_bytes_max(client: Client) -> int:
     return max(BYTES_MAX, client.server.config.limits.value_bytes_max)
 
 
 def _is_too_large(client: Client, transaction: Transaction) -> bool:
-    is_too_long = transaction.nbytes > _bytes_max(client) + _SPARE_BYTES
-    return is_too_long or len(transaction.queued) > COMMANDS_MAX
+    count, words, nbytes = transaction.count, transaction.words, transaction.nbytes
+    if not client.is_large:
+        return count > COMMANDS_MAX or nbytes > _small_bytes_max(client) + SPARE_BYTES
+    spare = SPARE_BYTES + _NAMES_BYTES * count + WORD_BYTES * (count + words)
+    is_many = count > LARGE_COMMANDS_MAX or words > LARGE_WORDS_MAX
+    return is_many or nbytes > LARGE_REQUEST_BYTES_MAX + spare
+
+
+def _too_large(client: Client) -> str:
+    most = f"{COMMANDS_MAX} commands and {_small_bytes_max(client)} bytes"
+    if client.is_large:
+        most = f"{LARGE_COMMANDS_MAX} commands, {LARGE_WORDS_MAX} words"
+        most += f" and {LARGE_REQUEST_BYTES_MAX} bytes"
+    hope = "" if client.is_large else AFTER_UPGRADE
+    remedy = "split it, or use a pipeline without MULTI"
+    return f"ERR not run: a transaction has at most {most}; {remedy}{hope}"
 
 
 def _exec(client: Client, _words: Words) -> Steps[bytes]:
@@ -141,8 +200,8 @@ def _exec(client: Client, _words: Words) -> Steps[bytes]:
             raise RefusedError(outcome)
     items = yield from _publish(client, transaction, replies)
     room = _NODE_BYTES_MAX
-    for at, (row, words) in enumerate(transaction.queued):
-        if isinstance(row, NodeCommand) and not items[at]:
+    for at, row, words in transaction.at_node:
+        if not items[at]:
             served = _serve(client, row, words) if room > 0 else error(_TOO_MUCH)
             item = served if isinstance(served, bytes) else (yield from served)
             items[at] = item
@@ -159,12 +218,20 @@ def _publish(
     items: list[bytes] = []
     commands: list[Words] = []
     places: dict[int, int] = {}
-    of_partition = iter(replies)
-    for row, words in transaction.queued:
+    has_scripts, done = any(row.is_script for row in transaction.rows), 0
+    ends: list[tuple[int, Words]] = [(place, words) for place, _, words in transaction.at_node]
+    ends.append((transaction.count, ()))
+    for place, words in ends:
+        before = replies[done : done + place - len(items)]
+        done += len(before)
+        items.extend(
+            [without_publications(each, commands) for each in before] if has_scripts else before
+        )
         if is_publication(words):
-            places[len(items)] = len(commands)
+            places[place] = len(commands)
             commands.append(words)
-        items.append(b"" if row.run is None else without_publications(next(of_partition), commands))
+        if words:
+            items.append(b"")
     counts = yield from publish_all(client, commands)
     for at, place in places.items():
         items[at] = counts[place]
@@ -174,15 +241,13 @@ def _publish(
 def _check(client: Client, transaction: Transaction) -> None:
     if transaction.is_refused:
         raise CommandError("EXECABORT Transaction discarded because of previous errors.")
-    if _is_too_large(client, transaction):
-        raise CommandError(
-            f"ERR not run: a transaction has at most {COMMANDS_MAX} commands and"
-            f" {_bytes_max(client)} bytes; split it, or use a pipeline without MULTI"
-        )
+    if transaction.is_too_large:
+        raise CommandError(_too_large(client))
     if transaction.space.namespace != client.space.namespace:
         raise CommandError(_OTHER_DATABASE)
     if not client.caller.grant.is_unlimited:  # Its key may have come into force since MULTI.
-        for row, words in transaction.queued:
+        asked: list[tuple[Command, Words]] = [(row, words) for _, row, words in transaction.at_node]
+        for row, words in [*asked, *transaction.rows.items()]:
             refusal = refusal_of(client, row, words)
             if refusal is not None:
                 raise RefusedError(refusal)
@@ -191,18 +256,25 @@ def _check(client: Client, transaction: Transaction) -> None:
 def _requests(client: Client, transaction: Transaction) -> list[Ask]:
     """One, or none if nothing concerns a partition."""
     space, watched, flags = client.space, transaction.watched, client.flags | ATOMIC
-    commands = [words for row, words in transaction.queued if row.run is not None]
-    keys = [key for row, words in transaction.queued for key in row.keys_in(words)]
-    home = space.common_home((*watched, *keys))
-    if any(row.is_script for row, _ in transaction.queued):
+    commands = transaction.packed
+    home = space.common_home((*islice(watched, 1), *transaction.keys))
+    if any(row.is_script for row in transaction.rows):
         flags |= SCRIPTED
-    if watched or any(row.is_write for row, _ in transaction.queued):
+    if watched or any(row.is_write for row in transaction.rows):
         # No replies would mean that it was put off, so there is always a command.
-        packed = pack(commands or [(b"type", next(iter(watched)))])
+        packed = _joined(commands or [pack((b"type", next(iter(watched))))])
         write = RedisWrite(space.namespace, home, flags, packed, tuple(watched.items()))
         return [Ask(write, None, ASKER)]
-    read = RedisRead(space.namespace, home, flags, pack(commands))
-    return [Ask(read, None, ASKER)] if commands else []
+    if not commands:
+        return []
+    return [Ask(RedisRead(space.namespace, home, flags, _joined(commands)), None, ASKER)]
+
+
+def _joined(commands: list[bytes]) -> bytes:
+    """Empties the list, which would double the memory of a large transaction under way."""
+    packed = b"".join([array_header(len(commands)), *commands])
+    commands.clear()
+    return packed
 
 
 def _serve(client: Client, row: NodeCommand, words: Words) -> bytes | Steps[bytes]:

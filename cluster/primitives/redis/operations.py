@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.levels import REDIS, SCRIPTS
+from cluster.levels import LARGE_REDIS, REDIS, SCRIPTS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.flushes import flushed_at
 from cluster.primitives.operation import Operation
@@ -24,6 +24,7 @@ from flo.wire.messages.redis import (
     ATOMIC,
     COMMANDS_MAX,
     FLAGS_MAX,
+    LARGE_COMMANDS_MAX,
     REDIS_AWAIT,
     REDIS_READ,
     REDIS_TAKE,
@@ -47,6 +48,10 @@ if TYPE_CHECKING:
     from cluster.primitives.view import Result as ReadResult
     from cluster.primitives.view import View
     from cluster.state.commands import Result
+
+
+_SMALL_PACKED_BYTES_MAX: Final = (3 << 20) + 64
+"""Below the level `LARGE_REDIS`, where a request must fit in one log entry."""
 
 
 def _read(view: View, args: Sequence[object]) -> ReadResult:
@@ -116,11 +121,24 @@ def _is_scripted(command: Sequence[object]) -> bool:
     return cast(int, command[5]) & SCRIPTED != 0
 
 
+def _count_of(packed: bytes) -> int:
+    """Of a msgpack array with more than 15 items."""
+    return int.from_bytes(packed[1 : 3 if packed[0] == 0xDC else 5], "big")
+
+
 def _level_of_write(command: Sequence[object]) -> int:
     """A transaction must not run in part; in a pipeline each command gets its own error."""
+    packed = cast(bytes, command[6])
+    is_many = packed[:1] >= b"\xdc" and _count_of(packed) > COMMANDS_MAX
+    if (
+        is_many
+        or len(packed) > _SMALL_PACKED_BYTES_MAX
+        or len(cast("Watched", command[7])) > COMMANDS_MAX
+    ):
+        return LARGE_REDIS
     if _is_scripted(command):
         return SCRIPTS
-    commands = running.decode(cast(bytes, command[6])) if cast(int, command[5]) & ATOMIC else None
+    commands = running.decode(packed) if cast(int, command[5]) & ATOMIC else None
     rows = [look_up(COMMANDS, words) for words in commands or ()]
     return max([REDIS, *[row.level for row in rows if row is not None]])
 
@@ -167,7 +185,7 @@ REDIS_OPERATIONS: Final = (
     Operation(
         REDIS_WRITE,
         "write",
-        (*_LAYOUT, ListOf((NAME, U64), COMMANDS_MAX), U64),
+        (*_LAYOUT, ListOf((NAME, U64), LARGE_COMMANDS_MAX), U64),
         _write,
         slot=_slot,
         arguments=_write_arguments,

@@ -63,7 +63,7 @@ def bulk(value: bytes) -> bytes:
 
 def array(items: list[bytes]) -> bytes:
     """An array of items that are encoded already."""
-    return b"*%b\r\n%b" % (decimal(len(items)), b"".join(items))
+    return b"".join([b"*%b\r\n" % decimal(len(items)), *items])
 
 
 def bulks(values: list[bytes]) -> bytes:

@@ -240,7 +240,12 @@ def _limit(name: str, kind: Kind, default: float, text: str) -> Setting:
 _KIB, _MIB = 1 << 10, 1 << 20
 
 _LIMITS = (
-    _limit("value_bytes_max", Kind.BYTES, 1 * _MIB, "Size of the largest value."),
+    _limit(
+        "value_bytes_max",
+        Kind.BYTES,
+        1 * _MIB,
+        "Size of the largest value. Unless it is given, Redis clients may store 16 MiB.",
+    ),
     _limit(
         "batch_bytes_max",
         Kind.BYTES,

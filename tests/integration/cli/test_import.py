@@ -182,5 +182,5 @@ def test_what_no_node_takes_is_named(written: Written) -> None:
     assert refused.exit_code == 3
     assert "'_flo:mine': names that begin with this are reserved" in refused.stderr
     assert "resumes it" not in refused.stderr
-    refused = written.bring(written.data(written.key("large", "v" * ((1 << 20) + 1))))
-    assert "'large': value of 1048577 bytes: at most 1048576" in refused.stderr
+    refused = written.bring(written.data(written.key("large", "v" * ((16 << 20) + 1))))
+    assert "'large': value of 16777217 bytes: at most 16777216" in refused.stderr

@@ -104,7 +104,7 @@ def test_all_types_arrive_once_though_every_pipeline_is_repeated(move, monkeypat
     source, target = move.source, move.target
     fill(source, "small:", 3)
     fill(source, "large:", 1900)
-    source.rpush("long", b"a", bytes(1 << 20), b"b")
+    source.rpush("long", b"a", bytes(16 << 20), b"b")
     for key in source.keys("*:*")[::2]:
         source.expire(key, 9000)
     send = Server.send
@@ -177,7 +177,7 @@ def test_other_content_stays_without_replace(move):
 
 
 def test_keys_that_cannot_be_copied_are_named(move):
-    source, long = move.source, bytes((1 << 20) + 1)
+    source, long = move.source, bytes((16 << 20) + 1)
     source.mset({"good": 1, "k" * 4086: 1, "a\0": 1, "value": long})
     source.zadd("member", dict.fromkeys([*range(3000), long], 1))
     source.rpush("list", *range(1000), long)

@@ -163,6 +163,9 @@ class SmallNode:
         self.cluster.on_wire.append((self.node_id, node_id, packed_and_back(message)))
         return True
 
+    def send_large(self, node_id, message, nbytes):
+        return self.send(node_id, message)
+
     def send_packed(self, node_id: NodeId, packed: bytes) -> bool:
         raise AssertionError(f"a group of one replica sent {packed!r} to node {node_id}")
 

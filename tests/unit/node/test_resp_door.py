@@ -160,10 +160,12 @@ def test_a_number_may_stand_for_a_namespace_with_spread_keys(send):
         ([["SET", "b", bytes(600_000)]] * 2, False),
     ],
 )
-def test_limits_of_a_transaction(send, commands, runs):
+def test_limits_of_a_transaction_below_level_19(send, commands, runs):
+    send.cluster.nodes[1].router.admission.large_redis.level = lambda: 18
     *_, done, value = send("MULTI", "INCR a", *commands, "EXEC", "GET a")
     assert (value == b"1") == runs
     assert runs or done.startswith("ERR not run: a transaction has at most 10000 commands")
+    assert runs or done.endswith("after the upgrade of all nodes to Flo 0.17.0")
 
 
 def test_randomkey_reaches_all_of_many_keys(send):

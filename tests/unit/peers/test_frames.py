@@ -84,7 +84,7 @@ def test_every_flipped_bit_of_a_payload_is_noticed() -> None:
         (b"\x91" * 3000, "not a msgpack value"),
         (b"\x91\x92\x01\xa1\xff", "not a msgpack value"),
         (b"\x91\x92\x01\x81\x05\x05", "not a msgpack value"),
-        (b"\xdd\x00\x01\x00\x00", "exceeds max_array_len"),
+        (b"\xdd\x00\x02\x00\x01", "exceeds max_array_len"),
         (b"\x80", "not a list of messages"),
         (b"\x05", "not a list of messages"),
         (b"\x91\x05", "begins with its kind"),

@@ -1,0 +1,61 @@
+"""Puts a large batch into the log in parts, each as soon as earlier ones are committed.
+
+The log and the links of a node serve all its partitions, which so wait for one window at most.
+Nothing takes effect before the JOIN entry: if the leader changes earlier, the batch has not run.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.redis.rounds import EFFECTS
+from cluster.state.commands import entry_head
+from cluster.state.parts import numbered
+from cluster.storage.records import JOIN_KIND, PART_KIND
+
+if TYPE_CHECKING:
+    from cluster.partition.waiting_commands import Batch
+    from cluster.raft.group import RaftGroup
+    from cluster.raft.types import Position
+
+PART_BYTES = 256 << 10
+_WINDOW: Final = 4
+"""Entries that are not committed."""
+
+
+class Staging:
+    """`payload` is that of a single entry with the time `stamp_ms`."""
+
+    def __init__(self, group: RaftGroup, batch: Batch, payload: bytes, stamp_ms: int) -> None:
+        self.batch = batch
+        self.stamp_ms = stamp_ms
+        self.is_round = batch.commands[0][0] == EFFECTS
+        """Effects must find the time and the state of their round."""
+        self._group = group
+        self._payload = payload
+        self._at = len(entry_head(stamp_ms))
+        self._count = 0
+        self._index = group.last_index
+
+    @property
+    def has_room(self) -> bool:
+        return self._group.last_index - self._group.commit_index < _WINDOW
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether a backup or a new level has added an entry since the round."""
+        return self.is_round and self._index != self._group.last_index
+
+    def advance(self, now_ms: int) -> Position | None:
+        """Proposes what the window allows; returns the position of the JOIN entry if that was among
+        it. Raises what `RaftGroup.propose` raises."""
+        while self._at < len(self._payload):
+            if not self.has_room:
+                return None
+            part = self._payload[self._at : self._at + PART_BYTES]
+            self._index = self._group.propose(numbered(self._count, part), PART_KIND).index
+            self._at += len(part)
+            self._count += 1
+        if not self.is_round:
+            self.stamp_ms = now_ms
+        return self._group.propose(numbered(self._count, entry_head(self.stamp_ms)), JOIN_KIND)

@@ -1,0 +1,53 @@
+"""The parts of a payload that is too long for one log entry; see `cluster/partition/staging.py`.
+
+They wait in rows, so that checkpoints, snapshots and backups need not know of them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.state.checksum import corrupt, seal, unseal
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from cluster.state.store import WriteTransaction
+
+_ROW: Final = b"staged"
+_NUMBER_BYTES: Final = 4
+
+
+def numbered(number: int, data: bytes) -> bytes:
+    """The content of a PART entry with its number, or of a JOIN entry with the count of parts."""
+    return number.to_bytes(_NUMBER_BYTES, "big") + data
+
+
+def stage_part(txn: WriteTransaction, content: bytes) -> None:
+    """Applies a PART entry. The first one replaces a payload that its leader has given up."""
+    key = _ROW + content[:_NUMBER_BYTES]
+    if key == _key(0):
+        drop_parts(txn)
+    txn.insert(Table.META, key, seal(key, content[_NUMBER_BYTES:]))
+
+
+def join_parts(txn: WriteTransaction, content: bytes) -> bytes:
+    """The payload of a JOIN entry: its own bytes, then the parts. Raises `CorruptState`."""
+    pieces = [content[_NUMBER_BYTES:]]
+    for number in range(int.from_bytes(content[:_NUMBER_BYTES], "big")):
+        key = _key(number)
+        row = txn.get(Table.META, key)
+        if row is None:
+            raise corrupt(Table.META, key, "a part of a log entry is missing")
+        pieces.append(unseal(Table.META, key, row))
+        txn.delete(Table.META, key)
+    return b"".join(pieces)
+
+
+def drop_parts(txn: WriteTransaction) -> None:
+    number = 0
+    while txn.delete(Table.META, _key(number)):
+        number += 1
+
+
+def _key(number: int) -> bytes:
+    return _ROW + number.to_bytes(_NUMBER_BYTES, "big")
