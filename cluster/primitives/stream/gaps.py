@@ -88,7 +88,12 @@ def ordinal_at(txn: ReadTransaction, stream: Stream, index: int) -> int:
             index -= (1 << shift) - node[child]
             ordinal += 1 << shift
             child += 1
-        shift += _BITS if child == _CHILDREN else -_BITS
+        if child < _CHILDREN:
+            shift -= _BITS
+            continue
+        # Up to a node that also has earlier ordinals: one that begins here may have lost them all.
+        while not ordinal >> shift & _CHILDREN - 1:
+            shift += _BITS
     return ordinal
 
 

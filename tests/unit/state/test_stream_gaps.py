@@ -207,6 +207,17 @@ def test_rows_do_not_grow_with_the_deleted_records():
     assert bench.rows(*kit.STREAM_TABLES) == 0
 
 
+@pytest.mark.parametrize("first", [0, 1000])
+def test_a_trim_by_length_passes_a_long_gap(first):
+    """The gap has all 1,024 ordinals of a node, which may follow the first record's at once."""
+    bench = GapsBench()
+    ids = [of for _ in range(3) for of in bench.append(*[b"job"] * 700)]
+    bench.xdel(*ids[:first], *ids[1020:2050])
+    assert bench("XTRIM s MAXLEN 10") == 1060 - first
+    assert [each.id for each in bench.records()] == ids[-10:]
+    bench.audit()
+
+
 def test_a_copy_has_the_same_gaps():
     bench = GapsBench()
     for number in range(1, 100):
