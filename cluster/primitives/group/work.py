@@ -319,11 +319,11 @@ class GroupWork:
         self._put(key, held)
 
     def hold_fresh(self, of: Id, ms: int) -> bool:
-        """Like `hold` for a lease, without a look at any row; false unless the entry is in
-        `FreshEntries` and its record is not trimmed."""
+        """Like `hold` for a lease, without a look at its rows; false unless the entry is in
+        `FreshEntries` and its record is still there."""
         context = self.context
         entry = context.fresh_entries.get(self.prefix, of)
-        if entry is None or is_before(of, self.stream.first):
+        if entry is None or is_gone(context.txn, self.stream, of):
             return False
         held = entry.moved(LEASED, NEVER_MS if ms == NEVER_MS else context.stamp_ms + ms)
         held.delivered_ms = context.stamp_ms

@@ -196,6 +196,26 @@ def test_any_mix_agrees_with_a_model(seeds):
         model.bench.audit()
 
 
+def check_without_caches(bench):
+    """A replica that restarts after each entry gets the same results and rows."""
+    other = kit.StreamBench()
+    for entry, results in zip(bench.log, bench.results, strict=True):
+        assert other.replica.apply([entry], entry.index) == [results]
+        other.restart()
+    assert other.replica.digest() == bench.replica.digest()
+
+
+@pytest.mark.parametrize("outcome", Outcome)
+def test_replicas_agree_on_a_report_about_a_record_that_was_just_deleted(outcome):
+    bench = GapsBench()
+    ids = bench.append(b"a", b"b", b"c")
+    deleting = redis(["XDEL", "s", text(ids[1])], flags=0, namespace=NAMESPACE)
+    for command in (kit.read(b"c"), deleting, kit.settle(kit.report(ids[1], 1, outcome))):
+        bench.one(command)
+    check_without_caches(bench)
+    assert [each[0] for each in bench.pending()] == [ids[0], ids[2]]
+
+
 def test_rows_do_not_grow_with_the_deleted_records():
     bench = GapsBench()
     [oldest] = bench.append(b"stays")
