@@ -215,7 +215,7 @@ class Choice:
                 continue
             is_gone = work.is_gone(of)
             if is_gone or (not has_it and work.is_spent(entry)):
-                if not (self._forget(of, entry.slot, entry) if is_gone else self._bury(of, entry)):
+                if not (self._claim_gone(of, entry) if is_gone else self._bury(of, entry)):
                     return of
                 continue
             head = get_head(work.context.txn, work.stream.stream_id, of)
@@ -347,6 +347,14 @@ class Choice:
             work.context.touch(work.topic, 1)  # Another read continues behind them.
 
     # --- claims ---
+
+    def _claim_gone(self, of: Id, entry: Entry) -> bool:
+        """A deleted record counts towards the limit. A worker claims as many as it has missed, and
+        must not get the next one, which it may be handling."""
+        if len(self.taken) == self._limit:
+            return False
+        self._limit -= 1
+        return self._forget(of, entry.slot, entry)
 
     def _has(self, entry: Entry) -> bool:
         return entry.state == LEASED and entry.consumer == self.consumer

@@ -273,6 +273,17 @@ def test_an_import_goes_on_after_its_first_records_have_aged():
     assert "equal or smaller" in other(["XADD", "s", text(ids[2]), "f", "v"]).message
 
 
+def test_a_claim_takes_no_other_record_in_place_of_a_deleted_one():
+    """A worker claims the pending records that it has missed, and is handling the next one."""
+    bench = GapsBench()
+    ids = bench.append(b"done", b"deleted", b"missed", b"in hand")
+    bench.take(b"c")
+    bench.xdel(ids[1])
+    result = bench.one(kit.claim(b"c", 0, start=ids[1], limit=2))
+    assert ([row[4] for row in bench.expand(result)[2]], result[4]) == ([b"missed"], ids[3])
+    assert [each[0] for each in bench.pending()] == [ids[0], *ids[2:]]
+
+
 def test_a_deleted_record_is_no_dead_letter():
     bench = GapsBench()
     bench.one(kit.group_create(settings=kit.Settings(max_deliver=1)))
