@@ -61,6 +61,8 @@ async def live(folder):
         await fill(client)
         async with resp(nodes.endpoint()) as redis:
             assert await redis("CONFIG SET notify-keyspace-events Ex") == [b"OK"]
+            await redis(*[f"XADD gaps {at} f v" for at in range(1, 6)], "XGROUP CREATE gaps g 0")
+            await redis("XREADGROUP GROUP g c COUNT 3 STREAMS gaps >", "XDEL gaps 2 5")
         old.first_ms = await back_up(nodes, old.backups)
         await client.kv.put("between", b"cuts")
         await client.secrets.set("TOKEN", "sealed")
@@ -94,6 +96,11 @@ async def test_a_restored_cluster_serves_and_is_backed_up_again(old, tmp_path, c
         assert (nodes.report["objects"] is None) == (partitions == 2)
         async with resp(nodes.endpoint(), old.key) as redis:
             assert (await redis("CONFIG GET notify-keyspace-events"))[0][1] == b"xE"
+            entries, claimed, added = await redis(
+                "XRANGE gaps - +", "XAUTOCLAIM gaps g d 0 0 JUSTID", "XADD gaps 5 f v"
+            )
+            assert [each[0] for each in entries] == [b"1-0", b"3-0", b"4-0"]
+            assert (claimed[1], added) == ([b"1-0", b"3-0"], "ERR")
         async with client_of(nodes) as client:
             assert await has_all(client)
             if count > 1:

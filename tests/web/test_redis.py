@@ -105,6 +105,26 @@ def test_streams(api, theirs):
     assert ok(api.get(f"{AT}/streams/x")) == {"count": 0, "cursor": None, "entries": []}
 
 
+def test_deleted_entries_are_in_no_answer(api, theirs):
+    at, space = "/v1/streams/{.}x", {"namespace": "redis3"}
+
+    def ids_in(response, field="records"):
+        return [each["id"] for each in ok(response)[field]]
+
+    ids = [theirs.xadd("x", {"n": number}).decode() for number in range(6)]
+    ok(api.post(f"{at}/groups/g/read", params=space | {"consumer": "a", "count": 3}))
+    theirs.xdel("x", *ids[1::2])
+    assert ids_in(api.get(f"{AT}/streams/x"), "entries") == ids[::2]
+    assert ids_in(api.get(f"{at}/records", params=space)) == ids[::2]
+    stream = ok(api.get(at, params=space))
+    assert (stream["count"], stream["last_id"], stream["groups"][0]["lag"]) == (3, ids[4], 1)
+    assert ids_in(api.get(f"{at}/groups/g/pending", params=space), "pending") == ids[:3:2]
+    claim = {"consumer": "a", "ids": [ids[1]]}
+    assert ids_in(api.post(f"{at}/groups/g/claim", params=space, json=claim)) == []
+    ok(api.post(f"{at}/groups/g/nack", params=space, json={"ids": ids[:3], "consumer": "a"}))
+    assert ids_in(api.post(f"{at}/groups/g/read", params=space | {"consumer": "b"})) == ids[::2]
+
+
 def test_each_type_has_its_size_and_its_route(api, theirs):
     theirs.hset("hashes", "a", 1)
     theirs.rpush("lists", 1, 2)
