@@ -91,6 +91,9 @@ class Waiting:
         """Called whenever their topic is touched. They do not count as blocked calls."""
         self.is_early = False
         """True while calls are woken for data that is not applied yet."""
+        self.checked: tuple[bytes, ...] = ()
+        self.checked_at = 0
+        """A call with the topics `checked` could not fail at this applied index."""
         self._tickets = 0
         self._pushes = 0
         self._parked: dict[bytes, list[_Place]] = {}

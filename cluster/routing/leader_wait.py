@@ -224,8 +224,17 @@ class LeaderWait(Waiter):
         return partition.look(partial(finds, self._args)) is False
 
     def _may_fail(self) -> bool:
-        fails = FAILS.get(self._asked.code)
-        return fails is not None and self._partition.look(partial(fails, self._args)) is True
+        """The workers of a busy queue send the same call together, so one look serves them all."""
+        fails, partition = FAILS.get(self._asked.code), self._partition
+        if fails is None:
+            return False
+        waiting, index = partition.waiting, partition.group.applied_index
+        if waiting.checked_at == index and waiting.checked == self.topics:
+            return False
+        found = partition.look(partial(fails, self._args))
+        if found is False:
+            waiting.checked, waiting.checked_at = self.topics, index
+        return found is True
 
     def _try(self) -> None:
         partition, asked = self._partition, self._asked

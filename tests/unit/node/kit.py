@@ -83,7 +83,7 @@ class FakeGroup:
         self.leader: NodeId = 0
         self.transferring = False
         self.is_ready = True
-        self.last_index = 1000
+        self.last_index = self.applied_index = 1000
         self.levels: dict[NodeId, int] = {}
         """How far each follower is, with its log and its state."""
         self.transfers: list[NodeId] = []

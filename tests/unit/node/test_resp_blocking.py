@@ -2,14 +2,17 @@
 
 from collections import Counter
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
 from cluster.partition.waiting import Waiting
 from cluster.primitives.kv.kept import LIST
 from cluster.primitives.redis.topics import key_topic, wait_topics
+from cluster.primitives.table import FAILS
 from cluster.storage.wal_config import WalConfig
 from flo.wire.limits import WAIT_MS_MAX
+from flo.wire.messages.redis import REDIS_TAKE
 from tests.support.builds import interpreted_only
 from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import SmallCluster
@@ -40,6 +43,20 @@ def test_a_timeout_may_be_longer_than_one_call(cluster, node):
     assert timed.replies == [None]
     Connection(cluster)("RPUSH a x")
     assert endless.replies == [[b"a", b"x"]]
+
+
+def test_equal_pops_behind_others_share_a_look_at_their_keys(cluster, monkeypatch):
+    other, *workers = [Connection(cluster) for _ in range(6)]
+    for each in (other, *workers):
+        each("BRPOP a 0")  # Each opens a session, which takes a log entry.
+    Connection(cluster)("RPUSH a 1 2 3 4 5 6", "SET text 1")
+    fails = Mock(wraps=FAILS[REDIS_TAKE])
+    monkeypatch.setitem(FAILS, REDIS_TAKE, fails)
+    for each in workers:
+        each("BRPOP a b 0")
+    assert fails.call_count == 1
+    assert other("BRPOP a text 0").message.startswith("WRONGTYPE")
+    assert other("SET b 1", "BRPOP a b 0").message.startswith("WRONGTYPE")
 
 
 def test_the_time_that_a_command_blocks_is_no_latency(cluster):
