@@ -388,8 +388,6 @@ class Partition:
             self._rounds.drop()  # Its state is about to change.
             self.replica.listen(listening=bool(len(self.waiting)))
             self.replica.ends.is_counting = group.is_ready
-            if group.is_leader:
-                self.replica.notifier.led_term = group.term
             self._before_ms = self.replica.stamp_ms
         applied = applying.run()
         if not applied:
@@ -464,6 +462,8 @@ class Partition:
         if self.group.leads_term != self._led_term:
             self._reads.refuse_lost()
             self._led_term = self.group.leads_term
+            if self._led_term:
+                self.replica.notifier.lead(self._led_term)
             self.stamps.follow(self.replica.stamp_ms)
             self._give_up_all()
         # Last: calls that `on_leader` starts again must not be ended above.

@@ -84,8 +84,10 @@ def test_subscribers_of_all_nodes_hear_once_through_a_killed_leader_and_restarts
         writer = connect(other)
         assert call(writer, GET).texts[1] == b"$xE"
         call(writer, "INCR one")
+        # The events of two leaders have no order, so each is awaited before the next command.
+        assert [keys(each, 1) for each in listeners.values()] == [["one"]] * 3
         call(writer, "SET brief 1 PX 100")
-        assert [keys(each, 2) for each in listeners.values()] == [["one", "brief"]] * 3
+        assert [keys(each, 1) for each in listeners.values()] == [["brief"]] * 3
 
         cluster.kill(leader)
         call(writer, "GET one")

@@ -87,6 +87,8 @@ class Server:
         ]
         self.broadcast = broadcast or Broadcast(clock)
         self.subscriptions = Subscriptions(self.broadcast)
+        self.event_flags = 0
+        """`notify-keyspace-events`, as this node has last read it."""
         self.clients: dict[int, Client] = {}
         self.started_at = clock.monotonic()
         self.connections = 0

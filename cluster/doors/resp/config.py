@@ -6,7 +6,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.resp.errors import refused
-from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, run_all, values_of
+from cluster.doors.resp.steps import ASKER, BRIEFLY, NodeCommand, RefusedError, run_all, values_of
 from cluster.gate.ask import Ask
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis import event_setting
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from cluster.doors.resp.client import Client
     from cluster.doors.resp.steps import Steps
     from cluster.primitives.redis.command import Command, Words
+    from flo.wire.messages.core import CallContext
 
 _EVENTS: Final = b"notify-keyspace-events"
 _PATTERN_BYTES_MAX: Final = 512
@@ -48,27 +49,37 @@ def _get(client: Client, words: Words) -> bytes | Steps[bytes]:
     patterns = [Pattern(word.lower()) for word in words[2:]]
     names = [name for name in settings if any(each.matches(name) for each in patterns)]
     found = {name: bulk(settings[name]) for name in names}
-    return _with_events(client, found) if _EVENTS in found else mapping(found, client.resp3)
+    if _EVENTS not in found:
+        return mapping(found, client.resp3)
+    return _with_events(client, found, is_named=_EVENTS in [word.lower() for word in words[2:]])
 
 
-def _with_events(client: Client, found: dict[bytes, bytes]) -> Steps[bytes]:
+def _with_events(client: Client, found: dict[bytes, bytes], *, is_named: bool) -> Steps[bytes]:
     """After a CONFIG SET that has reached only some partitions, it shows the flags that all have.
-    So a program that reads them first sets them again."""
-    settings, refusal = yield from _read(client)
-    if refusal is not None and not settings:
+    So a program that reads them first sets them again.
+
+    Such a program names the setting, and must not get old flags. Monitors send `*`, also while
+    there is no leader."""
+    settings, refusal = yield from _read(client, None if is_named else BRIEFLY)
+    if settings:
+        flags = settings[0][1]
+        for _, others in settings:
+            flags &= others
+        client.server.event_flags = flags
+    elif is_named and refusal is not None:
         return refused(refusal, may_repeat=False)
-    flags = settings[0][1]
-    for _, others in settings:
-        flags &= others
-    return mapping(found | {_EVENTS: bulk(event_setting.letters_of(flags))}, client.resp3)
+    letters = event_setting.letters_of(client.server.event_flags)
+    return mapping(found | {_EVENTS: bulk(letters)}, client.resp3)
 
 
-def _read(client: Client) -> Steps[tuple[list[tuple[int, int]], Refusal | None]]:
+def _read(
+    client: Client, context: CallContext | None = None
+) -> Steps[tuple[list[tuple[int, int]], Refusal | None]]:
     """Version and flags of the partitions that answer, and why another does not."""
     # The setting is the same in every namespace, so the key's own will do.
     namespace = next(iter(client.caller.grant.rights), ENGINE)
     packed, count = pack(((event_setting.GET,),)), client.server.config.partition_count
-    asks = [Ask(RedisRead(namespace, at, 0, packed), None, ASKER) for at in range(count)]
+    asks = [Ask(RedisRead(namespace, at, 0, packed), context, ASKER) for at in range(count)]
     outcomes = yield from run_all(asks)
     settings: list[tuple[int, int]] = []
     refusal: Refusal | None = None

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.config import CONFIG_COMMANDS
 from cluster.doors.resp.spread import flush_all
-from cluster.doors.resp.steps import NodeCommand, request, run_all
+from cluster.doors.resp.steps import BRIEFLY, NodeCommand, request, run_all
 from cluster.doors.resp.subscriptions import CHANNEL, PATTERN, SHARD
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
@@ -21,7 +21,6 @@ from cluster.primitives.redis.replies import (
 from flo._util.system import resident_bytes
 from flo._version import __version__
 from flo.wire.messages.access import READ
-from flo.wire.messages.core import CallContext
 from flo.wire.resp import decode_reply
 from flo.wire.status import Refusal
 
@@ -31,7 +30,6 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
 
 REDIS_VERSION: Final = "7.2.0"
-_BRIEFLY: Final = CallContext(deadline_ms=300)
 
 
 def _info(client: Client, words: Words) -> Steps[bytes]:
@@ -96,7 +94,7 @@ def _keyspace(client: Client) -> Steps[dict[str, object]]:
     }
     asks = [request(each, each.partition, (b"flo.counts",)) for each in spaces.values()]
     for ask in asks:
-        ask.context = _BRIEFLY
+        ask.context = BRIEFLY
     outcomes = yield from run_all(asks)
     fields: dict[str, object] = {}
     for number, outcome in zip(spaces, outcomes, strict=True):

@@ -10,6 +10,7 @@ from cluster.gate.refusals import answer_lost
 from cluster.primitives.redis.command import NO_KEYS, Command
 from cluster.primitives.redis.replies import CommandError
 from cluster.state.packing import pack
+from flo.wire.messages.core import CallContext
 from flo.wire.messages.redis import RedisRead, RedisReplies, RedisWrite
 from flo.wire.resp import ReplyError, decode_reply
 from flo.wire.status import Ran, Refusal
@@ -28,6 +29,8 @@ waits for `Client.wake`."""
 Serve: TypeAlias = "Callable[[Client, Words], bytes | Steps[bytes]]"
 
 ASKER: Final = Asker(door=RESP)
+BRIEFLY: Final = CallContext(deadline_ms=300)
+"""For parts of a report that must also be given while a partition has no leader."""
 
 
 class NodeCommand(Command):

@@ -148,15 +148,14 @@ class Notifier:
     """Collects the events of the entries that this replica has made as the leader. Every entry has
     one such replica, and a replay none."""
 
-    __slots__ = ("batches", "entry_term", "flags", "is_stale", "led_term", "lost", "served")
+    __slots__ = ("_led_terms", "batches", "entry_term", "flags", "is_stale", "lost", "served")
 
     def __init__(self) -> None:
         self.flags = 0
         """Those of the setting; 0 if they let nothing be sent."""
         self.is_stale = False
         """The current entry may have changed the setting."""
-        self.led_term = -1
-        """The last term in which this replica was the leader, also if it is no longer."""
+        self._led_terms: list[int] = []
         self.entry_term = 0
         """That of the entry being applied."""
         self.served: frozenset[bytes] = frozenset(DATABASES)
@@ -170,8 +169,14 @@ class Notifier:
         self.flags = flags if flags & (KEYSPACE | KEYEVENT) and flags & (ALL | NEW) else 0
         self.is_stale = False
 
+    def lead(self, term: int) -> None:
+        """Call this before the first proposal of a term. Entries of the terms that this replica
+        has led before may still be committed."""
+        self._led_terms = [each for each in self._led_terms if each >= self.entry_term]
+        self._led_terms.append(term)
+
     def begin_entry(self, stamp_ms: int) -> Events | None:
-        is_own = self.entry_term == self.led_term
+        is_own = self.entry_term in self._led_terms
         return Events(self.flags, self.served, stamp_ms) if is_own else None
 
     def end_entry(self, txn: ReadTransaction, events: Events) -> None:

@@ -9,14 +9,16 @@ from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import RespDoor
 from cluster.gate import refusals
 from cluster.primitives.redis.replies import bulks
+from cluster.primitives.redis.running import homes
 from cluster.routing.notifications import Notifications
 from cluster.storage.wal_config import WalConfig
+from flo.wire.messages.redis import DATABASES
 from flo.wire.resp import decode_reply
 from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import SmallCluster
 
 NO_LEADER = refusals.no_leader(3, 3, [])
-GET, SET = "CONFIG GET notify-*", "CONFIG SET notify-keyspace-events"
+GET, SET = "CONFIG GET notify-keyspace-events", "CONFIG SET notify-keyspace-events"
 
 
 class Node:
@@ -26,7 +28,7 @@ class Node:
         self.cluster = SmallCluster(
             owners=(1,) * 4, nodes=(1,), wal_config=WalConfig(segment_bytes=8 << 20)
         )
-        self.node, self.messages = self.cluster.nodes[1], []
+        self.node, self.messages, self.asked = self.cluster.nodes[1], [], []
         config = NodeConfig("unused", partition_count=4, redis_databases={5: "cache", 6: "redis1"})
         broadcast = self.node.parts.broadcast
         for partition in self.node.partitions.values():
@@ -44,6 +46,7 @@ class Node:
         return [getattr(each, "message", each) for each in self.client.replies]
 
     def run(self, ask, done):
+        self.asked.append(ask)
         answer = next(self.instead, None)
         if answer is None:
             self.node.router.run(ask, done)
@@ -100,6 +103,28 @@ def test_config_without_leaders_leaves_a_transaction_its_other_replies(send):
     assert [each.message[:16] for each in replies[:2]] == ["TRYAGAIN not run"] * 2
     assert replies[2] == b"PONG"
     assert send(GET, instead=[NO_LEADER] * 3) == [[b"notify-keyspace-events", b""]]
+
+
+def test_a_pattern_waits_briefly_for_leaders_and_then_shows_the_flags_last_read(send):
+    send(f"{SET} Ex", GET)
+    with_leaders = send("CONFIG GET *")
+    assert b"xE" in with_leaders[0]
+    assert send("CONFIG GET *", instead=[NO_LEADER] * 4) == with_leaders
+    assert [each.context.deadline_ms for each in send.asked[-4:]] == [300] * 4
+
+
+def test_a_leader_that_is_elected_again_sends_the_events_of_its_earlier_term(send):
+    send(f"{SET} E$")
+    leader = send.node.partitions[homes(4)[DATABASES[0]]]
+    term = leader.group.term
+    send.client.send("INCR a")
+    leader.before_sync()
+    assert leader.group.last_index > leader.group.commit_index
+    leader.group._core.resign()
+    for _ in range(50):
+        send.cluster.tick(0.1)
+    assert (leader.group.leads_term > term, send.client.replies[-1]) == (True, 1)
+    assert send.heard() == ["__keyevent@0__:incrby a"]
 
 
 def test_a_change_with_another_parameter_changes_nothing(send):

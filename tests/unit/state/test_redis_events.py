@@ -21,7 +21,7 @@ from tests.unit.state.redis_bench import PREFIX, RedisBench, in_round, multi, na
 class Leader(RedisBench):
     def __init__(self, flags="KEAn"):
         super().__init__()
-        self.replica.notifier.led_term = 1
+        self.replica.notifier.lead(1)
         assert self(["FLO.SETEVENTS", 1, flags], flags=0, namespace=ENGINE) == b"OK"
 
     def events(self):
@@ -103,7 +103,7 @@ def test_a_repeated_request_a_replay_and_entries_of_an_earlier_term_have_none(le
         leader.one(within(Triple(session, 1, 1), redis("INCR a")))
     assert leader.told() == "incrby a"
     leader.crash()
-    leader.replica.notifier.led_term = 2
+    leader.replica.notifier.lead(2)
     leader("SET earlier 1")
     assert leader.told() == ""
 
