@@ -22,7 +22,7 @@ from tests.support.waiting import until
 from tests.unit.state.export_kit import bring_back, numbered, rows_of
 from tests.unit.state.helpers import NO_SESSION, START_MS, Bench
 from tests.unit.state.redis_bench import DATABASE, RedisBench, in_round, multi, words_of
-from tests.unit.state.test_redis_zsets import nodes_of, read
+from tests.unit.state.zset_kit import nodes_of, read
 
 ITEMS = [b"%04d" % number for number in range(1500)]
 SCORES = {b"%04d" % number: number * 7 % 1000 for number in range(5000)}
