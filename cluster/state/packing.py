@@ -5,9 +5,13 @@ Arrays are decoded to tuples, as in commands and results; map keys may be number
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, cast
+from io import BytesIO
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgpack  # type: ignore[import-untyped]  # it ships no type information
+
+from cluster.state.rests import PART, Rests
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -23,3 +27,29 @@ _unpackb: Final = cast("Callable[..., object]", msgpack.unpackb)
 def unpack(packed: bytes) -> object:
     """Raises ValueError for invalid msgpack. Lengths are limited by the size of the input."""
     return _unpackb(packed, use_list=False, strict_map_key=False)
+
+
+def unpack_arrays(packed: bytes, most: int, rests: Rests) -> tuple[tuple[object, ...], ...]:
+    """As `unpack`, but with rests, for an array of at most so many arrays. Raises ValueError for
+    anything else."""
+    unpacker: Any = msgpack.Unpacker(
+        BytesIO(packed), use_list=False, strict_map_key=False, max_buffer_size=len(packed)
+    )
+    arrays: list[tuple[object, ...]] = []
+    try:
+        count: int = unpacker.read_array_header()
+        for _ in range(min(count, most)):
+            length: int = unpacker.read_array_header()
+            items: list[object] = []
+            for at in range(0, length, PART):
+                part = min(PART, length - at)
+                items.extend(islice(unpacker, part))
+                if len(items) < at + part:
+                    raise ValueError("an array is cut short")
+                rests.step(1 + (part >> 3))
+            arrays.append(tuple(items))
+    except msgpack.UnpackException as error:
+        raise ValueError("the arrays are cut short") from error
+    if count > most or unpacker.tell() != len(packed):
+        raise ValueError("more follows the arrays")
+    return tuple(arrays)

@@ -10,7 +10,7 @@ from cluster.primitives.redis.event_rules import run_observed
 from cluster.primitives.redis.replies import CommandError, TooMuchError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.state.commands import REPLIES
-from cluster.state.packing import unpack
+from cluster.state.packing import unpack, unpack_arrays
 from cluster.state.rests import NO_RESTS, Rests
 from flo.wire.messages.redis import DATABASES, LARGE_COMMANDS_MAX, TAG
 from flo.wire.routing import partition_of
@@ -27,6 +27,8 @@ ENTRY_WORK_MAX: Final = 20_000
 PIPELINE_WORK_MAX: Final = 4096
 PIPELINE_BYTES_MAX: Final = 256 << 10
 """After this much work, or so many bytes of replies, a request begins no further command."""
+_LONG_BYTES: Final = 1 << 20
+"""A longer request is decoded with rests."""
 
 NOT_YET: Final[Result] = (0, REPLIES, ())
 CHANGED: Final[Result] = (int(Reason.CAS_MISMATCH), b"a watched key has changed")
@@ -129,18 +131,18 @@ def decode(
     packed: bytes, most: int = LARGE_COMMANDS_MAX, rests: Rests = NO_RESTS
 ) -> tuple[Words, ...] | None:
     """None for anything else than commands: Flo's own clients may send any bytes."""
+    is_long = len(packed) > _LONG_BYTES
     try:
-        commands = unpack(packed)
+        commands = unpack_arrays(packed, most, rests) if is_long else unpack(packed)
     except (ValueError, TypeError):
         return None
     if type(commands) is not tuple or not 0 < len(commands) <= most:
         return None
-    is_long = len(packed) > PIPELINE_BYTES_MAX
     for words in commands:
         if type(words) is not tuple or not words:
             return None
         if is_long:
-            rests.step()
+            rests.step(1 + (len(words) >> 5))
         for word in words:
             if type(word) is not bytes:
                 return None
