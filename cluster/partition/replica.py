@@ -429,7 +429,9 @@ class Replica:
         if kind == COMMANDS_KIND:
             return data[1:]
         if kind == JOIN_KIND:
-            return join_parts(self._changes, data[1:])
+            payload = join_parts(self._changes, data[1:])
+            self.rests.offer()
+            return payload
         if kind == PART_KIND:
             stage_part(self._changes, data[1:])
         elif kind == LEVEL_KIND:

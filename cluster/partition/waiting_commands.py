@@ -12,6 +12,7 @@ from cluster.primitives.table import announced_by, is_scripted, work_of
 from cluster.raft.pending import PendingTable
 from cluster.raft.types import NotLeaderError
 from cluster.util.byte_budget import LARGE_BYTES
+from flo.wire.messages.redis import REDIS_WRITE
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 _OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""
+_PACED_BYTES_MAX: Final = 384 << 10
+"""What a Redis request counts at most for `Pace`, whose limit may fall to 1 MiB and stay there."""
 _SCRIPT_PATIENCE: Final = 4
 """Times `partition_wait_s`. By default a call ends a second later, which a script may take."""
 _LONG_PATIENCE_S: Final = 60.0
@@ -152,10 +155,11 @@ class WaitingCommands:
 
     def add(self, command: "Command", size: int, waiter: "Waiter") -> bool:
         """Queues a command; false when the limits do not allow it."""
-        if size > LARGE_BYTES:
-            if not self._allows_large(size):
+        if size > _PACED_BYTES_MAX and (size > LARGE_BYTES or command[0] == REDIS_WRITE):
+            paced = _OVERHEAD_BYTES if size > LARGE_BYTES else _PACED_BYTES_MAX
+            if not self._allows_large(size, paced):
                 return False
-            size, waiter = _OVERHEAD_BYTES, _Large(self, size, waiter)
+            size, waiter = paced, _Large(self, size, waiter)
         else:
             size += work_of(command) + _OVERHEAD_BYTES
             nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + size
@@ -172,10 +176,12 @@ class WaitingCommands:
         self._queue_bytes += size
         return True
 
-    def _allows_large(self, size: int) -> bool:
-        """`Pace` would refuse it unless the partition is idle, and then refuse all others."""
+    def _allows_large(self, size: int, paced: int) -> bool:
+        """`Pace` sees only `paced` of its bytes. It would refuse all of them unless the partition
+        is idle, and then refuse all other commands."""
         fits = not self._large_bytes or self._large_bytes + size <= self._limits.partition_bytes_max
-        return fits and self._room.has_large(size)
+        nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + paced
+        return fits and self._room.has_large(size) and self._pace.allows(len(self), nbytes)
 
     def count_large(self, nbytes: int) -> None:
         self._large_bytes += nbytes

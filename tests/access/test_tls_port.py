@@ -45,6 +45,18 @@ def read_all(connection):
 
 
 @on_both_loops
+@pytest.mark.parametrize("last", ["PING", "QUIT"])
+async def test_a_reply_that_takes_several_passes_keeps_its_place(tmp_path, new_loop, last):
+    value = LARGE * 18
+    expected = b"+OK\r\n*2\r\n" + b"$%d\r\n%b\r\n" % (len(value), value) * 2 + b":1\r\n"
+    async with served(tmp_path) as node, node.connect() as (reader, writer):
+        writer.write(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%b\r\n" % (len(value), value))
+        writer.write(resp("MGET", "k", "k") + resp("INCR", "n") + resp(last))
+        assert await reader.readexactly(len(expected)) == expected
+        assert await reader.readline() == (b"+OK\r\n" if last == "QUIT" else b"+PONG\r\n")
+
+
+@on_both_loops
 async def test_all_four_protocols_speak_tls(tmp_path, new_loop):
     async with served(tmp_path) as node, node.client() as client:
         await client.kv.put("large", LARGE)

@@ -1,10 +1,11 @@
 """The largest Redis values, requests and replies at real nodes, and on their ways out of them."""
 
 import asyncio
-from contextlib import closing
+from contextlib import aclosing, closing
 from random import Random
 
 import pytest
+from httpx import AsyncClient
 from redis import Redis
 
 from flo import FloClient
@@ -59,6 +60,18 @@ async def test_the_largest_requests_and_replies_cross_a_link(tmp_path):
         assert await call(nodes, 2, published)
         async with FloClient(nodes.endpoint(2), namespace="redis0", timeout_ms=60_000) as client:
             assert (await client.kv.get("{.}a")).value == VALUE
+
+
+async def test_a_watch_and_the_http_api_meet_a_large_string(tmp_path):
+    async with running(tmp_path, **PATIENT) as nodes:
+        await call(nodes, 1, lambda it: it.set("a", VALUE))
+        client = FloClient(nodes.endpoint(), namespace="redis0", timeout_ms=60_000)
+        async with client, aclosing(client.kv.watch("{.}a")) as changes:
+            assert (await anext(changes)).value == VALUE
+        async with AsyncClient(base_url=f"http://{nodes.endpoint()}", timeout=60) as http:
+            assert (await http.get("/v1/kv/{.}a?namespace=redis0")).content == VALUE
+            assert (await http.get("/v1/redis/0/strings/a")).content == VALUE
+            assert (await http.get("/v1/redis/0/keys")).status_code == 200
 
 
 async def test_large_values_survive_an_export_and_an_import(tmp_path):

@@ -201,6 +201,10 @@ class Database:
     def find(self, key: bytes) -> Record | None:
         stored = self._last_stored if key is self._last_key else self._record_of(key)
         if stored is None:
+            rests = self.rests
+            rests.left -= 1
+            if rests.left < 0:
+                rests.offer()
             return None
         self.spend(0, len(stored.value))
         at_ms = stored.expires_at_ms

@@ -8,6 +8,7 @@ from cluster.config.limits import Limits
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.resp.reader import Fault, Reader
 from cluster.gate.admission import Admission
+from cluster.peers.network import MessageTooLargeError
 from cluster.primitives.redis.replies import bulks
 from cluster.state.packing import pack
 from cluster.storage.wal_config import WalConfig
@@ -19,7 +20,7 @@ from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason
 from tests.unit.node.resp_kit import Connection
-from tests.unit.node.small_cluster import SmallCluster
+from tests.unit.node.small_cluster import SmallCluster, SmallNode
 
 MIB = 1 << 20
 WAL = WalConfig(segment_bytes=5 * MIB, groups_max=8)
@@ -109,14 +110,52 @@ def test_a_large_reply_of_a_write_does_not_fill_the_session_of_the_node(cluster)
     assert (len(one.replies[-1]), other.replies) == (16 * MIB, [1])
 
 
-def test_large_and_small_commands_do_not_refuse_each_other(cluster):
+@pytest.mark.parametrize("size", [2 * MIB, 5 * MIB])
+def test_large_and_small_commands_do_not_refuse_each_other(cluster, size):
     clients = [Connection(cluster) for _ in range(5)]
     clients[0]("SET k 0")
     for number, client in enumerate(clients):
-        client.send(["SET", f"k{number}", bytes(5 * MIB * (number % 2))])
+        client.send(["SET", f"k{number}", bytes(size * (number % 2))])
     cluster.settle()
     assert [client.replies[-1] for client in clients] == [b"OK"] * 5
     assert not any(node.router.admission.writes.large_taken for node in cluster.nodes.values())
+
+
+def test_a_reply_that_an_older_node_cannot_take_becomes_a_refusal(cluster, monkeypatch):
+    def refuse(*_):
+        raise MessageTooLargeError
+
+    client = Connection(cluster, node=2 - partition_of(DATABASES[0], TAG, 4) % 2)
+    client(f"SETRANGE k {3 * MIB} x")
+    monkeypatch.setattr(SmallNode, "send_large", refuse)
+    assert client("GET k").message.endswith(UPGRADE)
+    assert client(["SET", "k", bytes(3 * MIB)]).message.endswith(UPGRADE)
+
+
+def test_a_call_does_not_time_out_while_parts_move(cluster):
+    node = 2 - partition_of(DATABASES[0], TAG, 4) % 2
+    client, dispatcher = Connection(cluster, node), cluster.nodes[node].dispatcher
+    client("SET k 1")
+    client.send("INCR k")
+    held = cluster.on_wire.pop()
+    for _ in range(6):
+        dispatcher.note_transfer(3 - node)
+        cluster.tick(dispatcher.timeout_s / 2)
+    cluster.on_wire.append(held)
+    cluster.settle()
+    assert client.replies == [b"OK", 2]
+
+
+def test_a_large_write_runs_although_later_calls_have_overtaken_it(cluster):
+    node = 2 - partition_of(DATABASES[0], TAG, 4) % 2
+    large, small = Connection(cluster, node), Connection(cluster, node)
+    cluster.nodes[3 - node].forwarding.routes.tokens[node] = 7
+    small("SET k 1")
+    large.send(["SET", "large", bytes(3 * MIB)])
+    small.send("INCR k")
+    cluster.on_wire.reverse()
+    cluster.settle()
+    assert (large.replies, small.replies) == ([b"OK"], [b"OK", 2])
 
 
 def test_large_writes_have_a_budget_of_their_own_which_one_may_exceed():
