@@ -230,6 +230,7 @@ class Assembly:
             request_timeout_ms=config.request_timeout_ms,
             request_turn=self.request_turn,
         )
+        self.dispatcher.overtime.on_sign = self._handler.pulses.expect_pauses
         admission.large_redis.level = self._highest_level
         self.postman = Postman(
             self.partitions, self.dispatcher, devices.clock, config.limits.batch_bytes_max
@@ -316,6 +317,7 @@ class Assembly:
     def _add(self, number: int) -> Partition:
         partition = self.groups[number] = self._maker.make(number)
         partition.replica.progress.on_step = self._ticking.keep_alive
+        partition.replica.on_part = self._handler.pulses.expect_pauses
         if number != CONTROL:
             self.partitions[number] = partition
         return partition

@@ -134,6 +134,8 @@ class Replica:
         # A restore, which has no pace, goes through whole states.
         read_ahead = store.read_ahead if pace is not None and isinstance(store, LmdbStore) else None
         self.progress = Progress(read_ahead)
+        self.on_part: Callable[[], None] | None = None
+        """Called for each part of a large batch."""
         self._pace = pace
         self._store = store
         self._unstored_bytes_max = unstored_bytes_max
@@ -434,6 +436,8 @@ class Replica:
             return payload
         if kind == PART_KIND:
             stage_part(self._changes, data[1:])
+            if self.on_part is not None:
+                self.on_part()
         elif kind == LEVEL_KIND:
             self._machine.raise_level(self._changes, data[1:])
         elif kind == CONFIGURATION_KIND:

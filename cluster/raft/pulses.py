@@ -69,6 +69,12 @@ class Pulses:
             if peer.is_silent:
                 peer.is_silent, self.has_news = False, True
 
+    def expect_pauses(self) -> None:
+        """Gives all peers the time of a node that stutters, since large data is being handled: one
+        copy of it takes a good part of the usual patience."""
+        for peer in self.peers.values():
+            peer.pause_s = max(peer.pause_s, _PATIENCE_MAX_S / 2)
+
     def receive(self, node: NodeId, pulse: list[object]) -> bool:
         """True if it differs from the last one. Raises MalformedMessageError."""
         peer = self.peers.get(node)

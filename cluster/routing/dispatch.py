@@ -69,7 +69,7 @@ class Dispatcher(CallOwner):
         self._peer_calls_max = limits.peer_calls_max
         self._admission = admission
         self.timeout_s = request_timeout_ms / 1000
-        self._overtime = overtime = Overtime(partitions, forwarding.tell_working, self.timeout_s)
+        self.overtime = overtime = Overtime(partitions, forwarding.tell_working, self.timeout_s)
         forwarding.on_working = lambda partition: overtime.hear(partition, clock.monotonic())
         self._request_turn = request_turn
         self.on_tick: list[Callable[[float], None]] = []
@@ -192,7 +192,7 @@ class Dispatcher(CallOwner):
 
     def note_transfer(self, node: NodeId) -> None:
         """Notes that a part of a large message has come from a node, or reached it."""
-        self._overtime.note_transfer(node, self.clock.monotonic())
+        self.overtime.note_transfer(node, self.clock.monotonic())
 
     def peer_changed(self) -> None:
         """Retries parked calls: a peer has come or gone, so there may be a route for them."""
@@ -204,8 +204,8 @@ class Dispatcher(CallOwner):
         now = self.clock.monotonic()
         for listener in self.on_tick:
             listener(now)
-        self._overtime.tick(now)
-        self._deadlines.expire(now, self._overtime.deadline_of)
+        self.overtime.tick(now)
+        self._deadlines.expire(now, self.overtime.deadline_of)
         self._follow_routes(now)
         for partition in sorted(self._parked.calls):
             self._unpark(partition, _RETRIES_PER_TICK)

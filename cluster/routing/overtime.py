@@ -29,6 +29,8 @@ class Overtime:
         self._partitions = partitions
         self._tell = tell
         self._timeout_s = timeout_s
+        self.on_sign: Callable[[], None] | None = None
+        """Called at each sign of long work or of a transfer."""
         self._look_at = 0.0
         self._heard_at: dict[int, float] = {}
         self._transferred_at: dict[NodeId, float] = {}
@@ -44,9 +46,13 @@ class Overtime:
 
     def hear(self, partition: int, now: float) -> None:
         self._heard_at[partition] = now
+        if self.on_sign is not None:
+            self.on_sign()
 
     def note_transfer(self, node: NodeId, now: float) -> None:
         self._transferred_at[node] = now
+        if self.on_sign is not None:
+            self.on_sign()
 
     def deadline_of(self, call: Call) -> float:
         """For a call whose deadline has passed. One that its client has set is final."""

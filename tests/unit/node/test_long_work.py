@@ -157,6 +157,14 @@ def test_a_stale_read_rests_too(cluster, partition):
     assert answers.answer.replies[0].startswith(b"*%d\r\n" % COUNT)
 
 
+def test_a_command_rests_between_missing_keys(cluster, partition):
+    client, turns = Connection(cluster).send(["EXISTS", *MEMBERS]), 0
+    while not client.replies:
+        turn(cluster)
+        turns += 1
+    assert (client.replies, turns > COUNT // 10) == ([0], True)
+
+
 def test_a_store_waits_for_a_script_that_rests_in_a_scan(cluster, partition):
     client = Connection(cluster)
     client(["SADD", "s", *MEMBERS], "SET unstored 1")

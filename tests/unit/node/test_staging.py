@@ -30,7 +30,7 @@ class Slow(Idle):
     def __init__(self, bytes_per_s):
         wal = WalConfig(segment_bytes=2 << 20, batch_bytes_max=1 << 20, groups_max=4)
         placed = ((1, 2, 3), (1, 2, 3), (1, 2, 3))
-        setup = replace(RARE_THINGS, wal=wal, is_new_cluster=True)
+        setup = replace(RARE_THINGS, wal=wal, is_new_cluster=True, request_timeout_ms=4_500)
         self.world = World(1, 3, replicas=placed, setup=setup, log_bytes_max=1 << 30)
         self.nodes, self.bytes_per_s = self.world.nodes, bytes_per_s
         self.crossed = dict.fromkeys(self.world.links, 0)
@@ -120,6 +120,14 @@ def test_a_leader_that_is_lost_halfway_leaves_nothing_and_the_retry_runs_once(pa
     assert cluster.call(leader, 0, LOOK, RedisRead) == ALL
     assert [cluster.staged(node) for node in cluster.nodes] == [0, 0, 0]
     assert len({node.partitions[0].replica.digest() for node in cluster.nodes.values()}) == 1
+
+
+def test_a_leader_may_pause_while_it_handles_a_large_request():
+    cluster = Slow(bytes_per_s=40 << 20)
+    (leader,), terms = cluster.leaders(), cluster.terms()
+    cluster.call(leader, 0, LARGE)
+    cluster.stall(leader, 0.8)
+    assert cluster.terms() == terms
 
 
 def test_the_next_leader_drops_the_parts_of_a_request_that_nobody_repeats():
