@@ -151,10 +151,10 @@ def test_a_pipeline_and_an_entry_put_off_what_exceeds_their_share(bench):
 
 
 def test_kept_replies_are_limited_in_bytes(bench):
-    bench(["SET", "big", MIB])
+    bench(["SET", "big", bytes(1 << 19)])
     session = bench.one(kv.open_session(1))[1]
-    asked = [kv.within(kv.Triple(session, n, 1), redis("GETEX big")) for n in range(1, 18)]
-    assert [each[0] for each in bench.run(*asked)] == [0] * 16 + [Reason.TOO_MANY_PROPOSALS]
+    asked = [kv.within(kv.Triple(session, n, 1), redis("GETEX big")) for n in range(1, 34)]
+    assert [each[0] for each in bench.run(*asked)] == [0] * 32 + [Reason.TOO_MANY_PROPOSALS]
 
 
 @pytest.mark.parametrize(
