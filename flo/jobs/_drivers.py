@@ -29,6 +29,7 @@ from flo.jobs._transports import (
     run_on_redis,
 )
 from flo.wire.messages.redis import DATABASES
+from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     import redis
@@ -175,8 +176,9 @@ class KeyDriver:
         """Fails a job whose record outgrows Flo's limit for values: it would block the queue."""
         try:
             return await self._run(transaction, retry_s)
-        except FlowliDriverError as error:
-            if "value_bytes_max" not in error.message:
+        except FloError as error:
+            # A Redis client may have written more than a request of Flo's protocol holds.
+            if "value_bytes_max" not in str(error) and error.code != Reason.FIELD_TOO_LONG.name:
                 raise
             _logger.error("the job %r fails, since its record is too large: %s", job, error)
         await self._run(transitions.abandon(self.keys, job, now))

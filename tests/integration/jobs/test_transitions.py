@@ -257,10 +257,12 @@ async def test_the_largest_jobs_can_fail_and_be_listed(driver):
     ] * 3
 
 
-@pytest.mark.parametrize("setup", ["flo native", "flo async"])
-async def test_a_record_at_the_servers_limit_does_not_block_the_queue(driver, raw):
+@pytest.mark.parametrize(
+    ("setup", "size"), [("flo native", 1 << 20), ("flo native", 16 << 20), ("flo async", 16 << 20)]
+)
+async def test_a_record_at_the_servers_limit_does_not_block_the_queue(driver, raw, size):
     record = new_job({"name": "a", "input": "", "maxAttempts": 1}, 0)
-    record = record.changed(input="x" * ((1 << 20) - len(record.json)))
+    record = record.changed(input="x" * (size - len(record.json)))
     raw.set(driver.keys.job + record.id.encode(), record.json)
     raw.zadd(driver.keys.pending, {record.id: 0})
     await put(driver, id="good")
