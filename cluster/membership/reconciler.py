@@ -53,7 +53,7 @@ class Steward:
         control = self._groups.get(CONTROL)
         if control is None or not control.serves:
             return
-        if control.replica.applied_index != self._read_at:
+        if control.replica.applied_index != self._read_at and not control.is_changing:
             self._read_at = control.replica.applied_index
             row = control.look(read_document)
             if row is not None and row != self._row:

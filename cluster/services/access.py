@@ -201,7 +201,7 @@ class Access:
 
     def _follow(self) -> None:
         partition, former = self._groups.get(CONTROL), self.gate.table
-        if partition is None or not partition.serves:
+        if partition is None or not partition.serves or partition.is_changing:
             return
         if partition.replica.applied_index == self._read_at:
             return

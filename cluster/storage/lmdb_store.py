@@ -181,6 +181,7 @@ class LmdbStore:
         self._file = self.path / "data.mdb"
         self._sync_lock = Lock()
         self._sync_error: Exception | None = None
+        self._live_bytes: int | None = None
         self._trust = Trust(self.path, boot_id)
         self._trust.prepare(source, begin_anew, moves_source=moves_source)
         self.lacked_boot_id = self._trust.lacked_boot_id
@@ -213,7 +214,6 @@ class LmdbStore:
                 raise CorruptState(f"{path}: {failure}; remove this replica's state") from failure
             raise
         self._reader: _Reader | None = None
-        self._live_bytes: int | None = None
 
     def read(self) -> AbstractContextManager[LmdbReadTransaction]:
         """The last committed state; all reads until the next commit share one LMDB transaction."""
@@ -285,7 +285,6 @@ class LmdbStore:
         """Called by a write transaction before it begins."""
         self._trust.revoke()
         self.end_write()
-        self._live_bytes = None
         # Not at the start: the store of an earlier release must open on a full disk too.
         if self._tables.lacking():
             try:
@@ -328,7 +327,7 @@ class LmdbStore:
     def lengthen(self) -> None:
         """Called after a commit. LMDB does not write free pages, also at the end of the file;
         `_check_length` relies on the length."""
-        used = self.used_bytes
+        used, self._live_bytes = self.used_bytes, None
         self.checkpoints.committed(used - self._length)
         self._length = used
         if self._file.stat().st_size < used:

@@ -219,7 +219,7 @@ class Run:
         ):
             return False
         replicas = [node.partitions[number] for node in nodes]
-        if not all(each.group.is_named for each in replicas):
+        if not all(each.group.is_named and not each.is_changing for each in replicas):
             return False
         if any(each.broken or each.replica.level != NEXT.newest_level for each in replicas):
             return False

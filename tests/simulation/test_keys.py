@@ -16,6 +16,7 @@ from tests.simulation.key_run import KeyRun
 from tests.simulation.node import SimData
 from tests.simulation.plan import SIZES, plan_of
 from tests.support.builds import interpreted_only
+from tests.support.resting import rest_everywhere
 
 FIXED_SEEDS = 3
 ABLATION_SEEDS = 300
@@ -26,6 +27,12 @@ def run(seed, size):
     simulation = KeyRun(plan_of(seed, size))
     simulation.execute()
     return simulation.met
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_a_change_is_not_missed_while_its_store_rests(seed, monkeypatch):
+    rest_everywhere(monkeypatch, store_bytes=1)
+    assert run(seed, 3)["let in"]
 
 
 def test_fixed_seeds_meet_every_case():

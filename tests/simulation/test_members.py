@@ -11,6 +11,7 @@ from tests.simulation.member_aims import AIMS, cut_off, lost_witness, rival_chan
 from tests.simulation.member_run import MemberRun, SwingRun
 from tests.simulation.plan import SIZES_OF_MEMBERS, from_text, plan_of, to_text
 from tests.support.builds import interpreted_only
+from tests.support.resting import rest_everywhere
 
 FIXED = ((0, 1), (1, 5), (2, 3), (3, 1), (4, 5), (5, 3), (6, 5))
 """Seeds and sizes."""
@@ -40,6 +41,11 @@ AT_LEAST = {
 }
 """Minimum counts over the fixed seeds."""
 _TWO_HISTORIES = r"entry \d+ is Entry|led by"
+
+
+def test_a_document_is_not_missed_while_its_store_rests(monkeypatch):
+    rest_everywhere(monkeypatch, store_bytes=1)
+    assert run(plan_of(0, 3, has_members=True)).answered
 
 
 def test_fixed_seeds_meet_every_case():

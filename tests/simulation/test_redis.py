@@ -73,6 +73,16 @@ def test_batches_in_parts(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     assert any(entry.data[0] == JOIN_KIND for entry in entries)
 
 
+@pytest.mark.parametrize(
+    "seed", [101, *[pytest.param(n, marks=pytest.mark.long) for n in range(20)]]
+)
+def test_batches_in_parts_that_rest(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    rest_everywhere(monkeypatch, steps=(2, 9, 0)[seed % 3])
+    monkeypatch.setattr("cluster.partition.proposing.WHOLE_BYTES_MAX", 160)
+    monkeypatch.setattr("cluster.partition.staging.PART_BYTES", 80)
+    assert run(plan_of(seed, 3, has_redis=True)).crowd.redis.evidence["EVAL"]
+
+
 def test_stored_plan_replays_exactly() -> None:
     plan = plan_of(5, 4, has_redis=True)
     assert run(plan).trace == run(from_text(to_text(plan, ""))).trace

@@ -379,3 +379,12 @@ def test_the_environment_does_not_choose_the_format(path: Path) -> None:
     subprocess.run([sys.executable, "-c", program, str(path)], env=surroundings, check=True)
     header = (path / "data.mdb").read_bytes()[:24]
     assert header[16:] == bytes.fromhex("dec0efbe01000000"), "the format of LMDB 0.9"
+
+
+def test_live_bytes_that_were_asked_during_a_write_follow_its_commit(path: Path) -> None:
+    store = LmdbStore(path, boot_id=BOOT)
+    with store.write() as txn:
+        txn.put(Table.KV, b"key", bytes(1 << 20))
+        assert store.live_bytes < 1 << 20
+    assert store.live_bytes > 1 << 20
+    store.close()
