@@ -191,14 +191,17 @@ class Broadcast:
         while peer.unsent and peer.asked_bytes < WINDOW_BYTES:
             poll, packed = peer.unsent.popleft()
             peer.unsent_bytes -= poll.nbytes
-            peer.asked.append(poll)
-            peer.asked_bytes += poll.nbytes
-            self._send(peer, [QUESTION, poll.number, packed])
+            if self._send(peer, [QUESTION, poll.number, packed]):
+                peer.asked.append(poll)
+                peer.asked_bytes += poll.nbytes
+            else:  # Too many large messages wait. No answer would ever free its place.
+                self.dropped["peer"] += poll.messages
 
-    def _send(self, peer: _Node, message: list[object]) -> None:
+    def _send(self, peer: _Node, message: list[object]) -> bool:
         assert self.devices is not None, "there are no peers without a network"
-        self.devices.network.send(peer.id, message)
+        is_sent = self.devices.network.send(peer.id, message)
         self._schedule()
+        return is_sent
 
     def _answered(self, node: _Node, number: int, answer: Parts) -> None:
         while node.asked and node.asked[0].number <= number:

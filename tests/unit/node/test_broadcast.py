@@ -107,6 +107,16 @@ def test_only_the_first_question_waits_for_a_silent_peer(pair):
     assert (pair.two.served, third.answers) == (["a", "b", "c"], [("c",), ("c",)])
 
 
+def test_a_question_that_the_link_refuses_does_not_stop_later_ones(pair):
+    pair.one.send = lambda _node, _message: False
+    pair.ask((1, "lost", bytes(WINDOW_BYTES)), messages=1)
+    del pair.one.send
+    pair.ask((1, "next"))
+    pair.settle()
+    assert pair.two.served == ["next"]
+    assert pair.one.broadcast.dropped["peer"] == 1
+
+
 def test_a_slow_link_carries_one_window_and_then_messages_are_dropped(pair):
     count = BACKLOG_BYTES_MAX // WINDOW_BYTES
     for number in range(count + 3):
