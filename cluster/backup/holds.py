@@ -199,6 +199,8 @@ def _objection(number: int, partition: Partition | None) -> Result | None:
     if partition.disk_full:
         node = partition.group.config.node_id
         return refused(Reason.WRITES_STOPPED, f"the disk of node {node} is full: free space there")
+    if partition.repeats_scripts:  # Or one that outlasts the time between two cuts would never end.
+        return refused(Reason.SHARD_BUSY, f"partition {number} is running a long script")
     return None
 
 

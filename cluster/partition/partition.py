@@ -365,6 +365,11 @@ class Partition:
         """Whether proposing would begin with a slice of a round."""
         return bool(self._commands.scripted) and self._needs_entry()
 
+    @property
+    def repeats_scripts(self) -> bool:
+        """Whether scripts run again because an entry has come between them and their effects."""
+        return self._rounds.is_repeating
+
     def _needs_entry(self) -> bool:
         return not self.is_held and self._proposing.is_needed
 

@@ -61,10 +61,13 @@ class Proposing:
 
     def run(self) -> None:
         commands, rounds = self._commands, self._rounds
-        if commands.staging is not None:
-            self._stage(commands.staging)
-            return
-        if self._applying.disk_full:
+        staging = commands.staging
+        if staging is not None:
+            # The queue follows a round, and a round follows any other batch: neither starves.
+            if not self._stage(staging) or not staging.is_round:
+                return
+            rounds.has_lost_work = False
+        elif self._applying.disk_full:
             rounds.drop()
             while commands.scripted:
                 commands.drop_scripted().on_result((Reason.WRITES_STOPPED,))
@@ -72,6 +75,7 @@ class Proposing:
             batch = rounds.run(self._stamps.now_ms())
             if batch is None or not self._propose(batch, rounds.stamp_ms, rounds.has_rested):
                 return
+            rounds.has_lost_work = False
         while commands.are_queued or self._reads.need_entry or self.time_due:
             if not self._propose(commands.next_batch(), self._stamps.now_ms(), False):
                 return
@@ -105,21 +109,24 @@ class Proposing:
             reads.wait_for_entry(position.index)
         return True
 
-    def _stage(self, staging: Staging) -> None:
-        """Other commands wait meanwhile, as a round must not be overtaken."""
+    def _stage(self, staging: Staging) -> bool:
+        """True once all of it is in the log. Other commands wait meanwhile, as a round must not be
+        overtaken."""
         commands, batch = self._commands, staging.batch
         try:
             if self._applying.disk_full:
                 raise LogFullError
             if staging.is_outdated:
+                self._rounds.has_lost_work = True
                 raise NotLeaderError(0)  # The callers try again.
             position = staging.advance(self._stamps.now_ms())
         except (NotLeaderError, LogFullError) as error:
             commands.staging = None
             commands.refused(batch)
             tell_refused(batch.waiters, error)
-            return
+            return False
         if position is not None:
             commands.staging = None
             self._stamps.follow(staging.stamp_ms)
             commands.proposed(batch, position)
+        return position is not None

@@ -40,6 +40,8 @@ class Rounds:
         self.group = group
         self.stamp_ms = 0
         """The time of the latest round."""
+        self.has_lost_work = False
+        """Whether a round was dropped since the last one reached the log."""
         self._replica = replica
         self._slices = Slices(clock)
         self._index = 0
@@ -65,6 +67,11 @@ class Rounds:
         return self._slices.has_rested
 
     @property
+    def is_repeating(self) -> bool:
+        """Whether another entry would make scripts begin anew once more."""
+        return self.has_lost_work and (self.is_due or self.commands.staging is not None)
+
+    @property
     def may_begin(self) -> bool:
         return self.group.applied_index == self.group.last_index
 
@@ -84,7 +91,9 @@ class Rounds:
 
     def drop(self) -> None:
         """Ends the round under way, if any, without a trace."""
-        self._slices.drop()
+        if self._slices.is_resting:
+            self.has_lost_work = True
+            self._slices.drop()
 
     def _run(self, txn: ReadTransaction) -> None:
         self._effects, self._nbytes = [], 0

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.backup.holds import APPEND, HOLD
 from cluster.primitives.redis.running import homes
 from cluster.state.commands import encode_entry
 from cluster.storage.wal_config import WalConfig
@@ -103,6 +104,68 @@ def test_a_script_begins_anew_after_the_entry_of_a_backup(cluster):
     cluster.settle()
     assert client.replies == [1]
     assert client("GET n") == b"200"
+
+
+def cut(cluster):
+    """Whether the entry of a restore point was appended."""
+    told, partition = [], partition_of(cluster)
+    cluster.clock.advance(1)
+    for code in (HOLD, APPEND):
+        order = (7, (partition.partition_id,), False)
+        last = partition.group.last_index
+        cluster.nodes[1].forwarding.node_calls[code](order, told.append)
+    return partition.group.last_index > last
+
+
+def test_cuts_make_a_script_begin_anew_only_once(cluster, monkeypatch):
+    monkeypatch.setattr("cluster.primitives.redis.stopwatch.SAMPLE_S", 0.0)
+    client = resting(cluster)
+    assert cut(cluster)
+    cluster.clock.step_s = 0.011
+    for _ in range(2):
+        turn(cluster)
+    cluster.clock.step_s = 0.0
+    assert partition_of(cluster).leads_long_work
+    assert not cut(cluster)
+    cluster.settle()
+    assert client.replies == [1]
+    resting(cluster)
+    assert cut(cluster)
+
+
+@pytest.fixture
+def staged(monkeypatch):
+    """A script whose effects go in parts."""
+    monkeypatch.setattr("cluster.partition.proposing.WHOLE_BYTES_MAX", 1000)
+    monkeypatch.setattr("cluster.partition.staging.PART_BYTES", 100)
+    return [
+        "EVAL",
+        "redis.call('set', 'a', string.rep('x', 2000)) return redis.call('incr', 'n')",
+        0,
+    ]
+
+
+def test_cuts_interrupt_the_parts_of_a_script_only_once(cluster, staged):
+    client, partition = Connection(cluster), partition_of(cluster)
+    client("SET n 0")
+    client.send(staged)
+    for is_first in (True, False):
+        assert any(turn(cluster) or partition._commands.staging for _ in range(10))
+        assert cut(cluster) == is_first
+        turn(cluster)
+        cluster.nodes[1].dispatcher.tick()
+    cluster.settle()
+    assert client.replies[-1] == 1
+    assert not partition.repeats_scripts
+
+
+def test_scripts_in_parts_do_not_starve_other_writes(cluster, staged):
+    Connection(cluster)("SET n 0")
+    clients = [Connection(cluster).send(staged)]
+    turn(cluster)
+    clients += [Connection(cluster).send("INCR n"), Connection(cluster).send(staged)]
+    cluster.settle()
+    assert [each.replies for each in clients] == [[1], [2], [3]]
 
 
 def test_a_full_disk_ends_a_resting_script(cluster):
