@@ -53,6 +53,9 @@ async def seen(
         origins = client.with_namespace("origins")
         found["origins export"] = [it async for it in client.export("origins") if "function" in it]
         found["origins list"] = plain(await origins.runs.list("charge"))
+    if "ranked" in namespaces:  # Since 0.17.0.
+        for space in ("redis7", "redis8"):
+            found[f"{space} database"] = [each async for each in client.export(space)]
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)
