@@ -20,7 +20,7 @@ from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.peers.link import Link, LinkLimits, tell_nobody
 from cluster.peers.local_sockets import LocalSockets
 from cluster.peers.packing import pack_message, release_buffer
-from cluster.peers.parts import pieces_of, slices_of
+from cluster.peers.parts import ORDERED_BYTES_MAX, pieces_of, slices_of
 from cluster.peers.timers import LoopTimers, Timer, Timers
 from cluster.peers.troubles import TroubleLog, logger
 from cluster.util.addresses import Address
@@ -202,7 +202,7 @@ class PeerNetwork:
         packed = pack_message(message)
         if len(packed) > LARGE_BYTES:
             release_buffer()
-            if link.takes_parts and len(packed) <= PARTED_BYTES_MAX:
+            if link.takes_parts and ORDERED_BYTES_MAX < len(packed) <= PARTED_BYTES_MAX:
                 return link.send_in_parts(slices_of(packed), len(packed))
         return self.send_packed(node_id, packed)
 

@@ -11,6 +11,8 @@ PART_BYTES: Final = 256 << 10
 WINDOW: Final = 4
 """Parts that the peer has not confirmed. The buffers of a socket would take megabytes."""
 QUEUED_BYTES_MAX: Final = 2 * PARTED_BYTES_MAX
+ORDERED_BYTES_MAX: Final = 13 << 18
+"""`send` does not cut such a message, since a blocking Redis command must not be overtaken."""
 _BIN_32: Final = b"\xc6"
 
 

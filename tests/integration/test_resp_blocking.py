@@ -104,6 +104,13 @@ def test_the_first_key_of_the_request_is_served(nodes):
     assert waiter("BRPOP a b c 0") == [b"c", b"3"]
 
 
+def test_a_command_of_nearly_3_mib_waits_at_any_node(nodes):
+    keys = " ".join(f"{n:04000}" for n in range(780))
+    waiters = [nodes.block(f"BLPOP {keys} q 0", node=node) for node in nodes.at]
+    nodes.call("RPUSH q 0 1 2")
+    assert [each.reply()[1] for each in waiters] == [b"0", b"1", b"2"]
+
+
 def test_who_waited_longest_comes_first(nodes):
     lines = ["BLPOP q 0", "BRPOP x q 0", "BLMOVE q y LEFT LEFT 0", "BLPOP q 0", "BLPOP q z 0"]
     waiters = [nodes.block(line, node=at % 3 + 1) for at, line in enumerate(lines)]

@@ -90,7 +90,7 @@ class NodeNetwork:
     def send(self, node_id: "NodeId", message: "list[object] | tuple[object, ...]") -> bool:
         return self.send_packed(node_id, pack_message(message))
 
-    def send_large(self, node_id, message, nbytes):
+    def send_large(self, node_id: "NodeId", message: "list[object]", nbytes: int) -> bool:
         return self.send(node_id, message)
 
     def send_packed(self, node_id: "NodeId", packed: bytes) -> bool:

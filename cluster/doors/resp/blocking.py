@@ -7,6 +7,7 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING, Final
 
+from cluster.doors.resp.reader import COMMAND_BYTES_MAX
 from cluster.doors.resp.steps import ASKER, RefusedError, request, values_of
 from cluster.gate.ask import Ask
 from cluster.levels import LARGE_REDIS
@@ -29,8 +30,6 @@ if TYPE_CHECKING:
 
 logger: Final = logging.getLogger("flo.gateway")
 
-COMMAND_BYTES_MAX: Final = 2 << 20
-"""Blocking calls keep their order between nodes, so they cannot go in parts."""
 _LOST: Final = "what was popped for a disconnected Redis client may be lost: %s"
 
 
@@ -42,7 +41,7 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
     """
     assert row.blocks is not None, "this command never waits"
     space, flags, packed = client.space, client.flags, pack((words,))
-    if len(packed) > COMMAND_BYTES_MAX:
+    if len(packed) > COMMAND_BYTES_MAX:  # It cannot go in parts, which others would overtake.
         raise CommandError(f"ERR a blocking command has at most {COMMAND_BYTES_MAX} bytes")
     known = blocking_of(space.namespace, flags, packed).wait
     wait = known if known.keys else row.blocks(words)

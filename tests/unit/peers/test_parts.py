@@ -73,11 +73,11 @@ async def test_only_a_peer_of_level_19_gets_parts(level):
                 two.send_large(1, message, 18 << 20)
             return
         assert two.send_large(1, message, 18 << 20)
-        assert two.send(1, [8, bytes(3 << 20)])
-        assert two.send(1, [9])
+        assert two.send(1, [8, bytes(4 << 20)])
+        assert two.send(1, [9, bytes(3 << 20)])
         two.flush()
         await first.saw("messages", times=3)
-        assert first.messages() == [[9], message, [8, bytes(3 << 20)]]
+        assert first.messages() == [[9, bytes(3 << 20)], message, [8, bytes(4 << 20)]]
     finally:
         await two.close()
         await one.close()
