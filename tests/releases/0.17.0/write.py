@@ -1,5 +1,5 @@
 """What 0.16.0 stored, and what level 19 added: the ranks of sorted sets, gaps in streams, marks in
-lists, bitmaps, HyperLogLog, places, the choice of notifications, and a request in several entries."""
+lists, bitmaps, HyperLogLog, places, the choice of notifications, and requests in parts."""
 
 import runpy
 from pathlib import Path
@@ -9,6 +9,11 @@ from flo import FloClient
 _BEFORE = runpy.run_path(str(Path(__file__).parents[1] / "0.16.0" / "write.py"))
 _connect = runpy.run_path(str(Path(__file__).parents[1] / "0.10.0" / "write.py"))["_connect"]
 change = _BEFORE["change"]
+_SCRIPT = """
+for _ = 1, 10001 do redis.call('INCR', 'scripted') end
+redis.call('SET', 'large', string.rep('x', 3 * 1024 * 1024))
+return redis.call('DEL', 'large')
+"""
 
 
 def _commands() -> list[list[str]]:
@@ -47,6 +52,11 @@ async def end(client: FloClient) -> object:
         transaction.set("large", b"0123456789" * 300_000).pfadd("seen", "large").delete("large")
         for command in _commands():
             transaction.execute_command(*command)
-        transaction.delete("z", "l")
+        for element in range(0, 1200, 100):
+            transaction.lrem("l", 1, element)
+        for _ in range(10_000):
+            transaction.incr("count")
+        transaction.delete("z")
         await transaction.execute()
+        await theirs.eval(_SCRIPT, 0)
     return await _BEFORE["end"](client)
