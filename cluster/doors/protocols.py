@@ -24,6 +24,8 @@ and RESP refuses a line that turns out to be HTTP, so a wrong guess runs nothing
 _METHODS: Final = b"CONNECT DELETE HEAD OPTIONS PATCH POST PRI PUT TRACE".split()
 """The usual ones that are no Redis commands."""
 _USUAL_STARTS: Final = [b"GET /", b"GET http://", b"GET https://", *_METHODS]
+_PEER_HELLO: Final = b"FLO PEER"
+"""From a node that was given the wrong port. It looks like text, but no end of line follows."""
 _FIRST_WORD: Final = re.compile(rb"\s*([!-~]*)")
 
 
@@ -31,7 +33,7 @@ def protocol_of(start: bytes) -> str | None:
     """None until more has arrived."""
     if start.startswith(b"*"):
         return RESP
-    if start.startswith(MAGIC_BYTES):
+    if start.startswith(MAGIC_BYTES) or start.startswith(_PEER_HELLO):
         return FLO
     start = start[:FIRST_LINE_BYTES]
     word = _FIRST_WORD.match(start)

@@ -8,6 +8,8 @@ import pytest
 from cluster.doors.protocols import FIRST_LINE_BYTES, FLO, HTTP, RESP, protocol_of
 from cluster.doors.resp.inline import LINE_BYTES_MAX
 from cluster.doors.resp.reader import Fault, Reader
+from cluster.peers.guests import Visit
+from cluster.peers.identity import Identity
 from cluster.primitives.redis.replies import bulks
 
 BODY = b"\r\nSET stolen 1\r\n" + bulks([b"SET", b"stolen", b"1"])
@@ -115,3 +117,9 @@ def test_a_line_may_have_exactly_its_limit():
 )
 def test_what_is_no_http(data, protocol):
     assert verdicts(data) == {protocol}
+
+
+async def test_a_node_at_the_wrong_port_is_not_waited_for():
+    identity = Identity("00" * 16, "ab" * 16, 0, 19, "", is_founder=False)
+    hello = Visit(identity, None, []).link.handshake.start()
+    assert verdicts(hello) == {FLO}
