@@ -1,5 +1,6 @@
 """RabbitMQ: three nodes and one quorum queue with a replica on each."""
 
+import os
 import shutil
 import subprocess
 from collections.abc import Callable, Generator
@@ -29,6 +30,8 @@ _LINKS, _LINKS_FOR_MANY, _MANY = 4, 8, 64
 _FILL_OUTSTANDING = 1_024
 _RATE_MAX = 20_000
 _CONTROL_S = 60.0
+_CONTROL_TRIES = 3
+"""On a busy machine, rabbitmqctl may fail to connect to a running node."""
 _QUEUE = b"bench"
 _COOKIE = "benchbenchbenchbench"
 _PROGRAMS = Path("/usr/lib/rabbitmq/bin")
@@ -150,13 +153,16 @@ class RabbitCluster:
     def _control(self, *words: str) -> str:
         """Runs rabbitmqctl and returns its output. Raises StartError."""
         program = _program("rabbitmqctl") or "rabbitmqctl"
-        done = subprocess.run(
-            ["env", *self._environment, program, "-q", "-n", _name(0), *words],
-            capture_output=True,
-            text=True,
-            timeout=_CONTROL_S,
-            check=False,
-        )
+        for _ in range(_CONTROL_TRIES):
+            done = subprocess.run(
+                ["env", *self._environment, program, "-q", "-n", _name(0), *words],
+                capture_output=True,
+                text=True,
+                timeout=_CONTROL_S,
+                check=False,
+            )
+            if done.returncode != os.EX_UNAVAILABLE:
+                break
         if done.returncode:
             raise StartError(f"RabbitMQ: {words[0]}: {done.stdout}{done.stderr}")
         return done.stdout.strip()
