@@ -33,7 +33,7 @@ def protocol_of(start: bytes) -> str | None:
     """None until more has arrived."""
     if start.startswith(b"*"):
         return RESP
-    if start.startswith(MAGIC_BYTES) or start.startswith(_PEER_HELLO):
+    if start.startswith((MAGIC_BYTES, _PEER_HELLO)):
         return FLO
     start = start[:FIRST_LINE_BYTES]
     word = _FIRST_WORD.match(start)
