@@ -63,7 +63,7 @@ def libraries(
     """Count lost and repeated jobs of Celery, RQ and BullMQ when their server is killed.
 
     The libraries connect through Sentinel, to three nodes of Flo or to Redis with two replicas.
-    Some jobs are scheduled, and some stall with a killed worker. About 20 minutes.
+    Some jobs are scheduled, and some stall with a killed worker. Up to an hour.
     """
     if "redis" in systems and (missing := REDIS.missing()):
         raise click.ClickException(f"{missing}; or give --systems flo")
