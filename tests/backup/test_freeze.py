@@ -7,6 +7,7 @@ from itertools import count
 
 import pytest
 
+from cluster.levels import FREEZES
 from flo import App, Context, UnavailableError
 from flo.cli.cluster.freeze import set_frozen
 from flo.wire.messages.action import ActionInvoke
@@ -69,6 +70,9 @@ async def test_from_8_to_32_partitions_no_acknowledged_write_is_lost(tmp_path):
 
 async def test_it_lasts_through_restarts_and_needs_all_partitions(tmp_path):
     async with cluster_of(tmp_path, 3, replication=1, partition_count=3) as cluster:
+        # A partition that is restarted before it has its level waits as for an upgrade.
+        groups = [each for node in cluster.running for each in cluster.groups(node).values()]
+        await until(lambda: all(each.level >= FREEZES for each in groups))
         await cluster.kill(3)
         ran = await cluster.flo("cluster", "freeze", "--timeout", "1s")
         assert (ran.exit_code, "nothing was changed" in ran.stderr) == (3, True), ran.stderr
