@@ -8,6 +8,9 @@ log, so all replicas change at the same place (`cluster/control/upgrade.py` deci
 Every change to the effect of a log entry needs a new row here, even a bug fix: new programs apply
 old entries again, which must have the same effect as before. Handlers check `context.level`, and
 the old behaviour stays in the code. The numbers continue those of the peer protocol.
+
+While the version is a `.dev` one of the last row's release, that level is *open*: changes are added
+to its row instead of a new one. `make release` closes it.
 """
 
 from __future__ import annotations
@@ -104,6 +107,11 @@ LEVELS: tuple[Level, ...] = (
         "0.17.0",
         "Redis: large transactions and values, indexed sorted sets, gaps in streams, bitmaps,"
         " HyperLogLog, GEO, SORT with patterns, keyspace notifications.",
+    ),
+    Level(
+        20,
+        "0.18.0",
+        "The formats of level 19.",
     ),
 )
 """All levels that this program knows, in order."""

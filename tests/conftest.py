@@ -13,10 +13,16 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support.claims import check_inserts
-from tests.support.old_release import before_members, before_runs, old_release, release_0_12
+from tests.support.old_release import (
+    before_members,
+    before_runs,
+    old_release,
+    release_0_12,
+    release_0_17,
+)
 from tests.support.tiers import is_quick_file, tier_of
 
-__all__ = ["before_members", "before_runs", "old_release", "release_0_12"]
+__all__ = ["before_members", "before_runs", "old_release", "release_0_12", "release_0_17"]
 
 # With --long: fresh examples, also where CI is set and Hypothesis would try the same every time.
 # However long one takes: nothing is timed in a test, and a machine may stand still for seconds.

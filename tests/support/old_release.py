@@ -5,6 +5,7 @@ and everything else from the present environment. `MixedCluster` has nodes of bo
 """
 
 import fcntl
+import json
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -21,6 +22,9 @@ COMMIT = "5df20b33356324895dd9b36efe207b498bbcf47b"
 BEFORE_RUNS = "42237c4d4787e929fd71502b44a48222fdd58b80"
 BEFORE_MEMBERS = "3af10cbe81c5737d238818c907957013fea2f596"
 RELEASE_0_12 = "bd2eafb440cffacb80f888b6ab9a8f5b18b9b933"
+RELEASE_0_17 = "3748a18f79ca62177dbf106d44ca39ecf2a3676e"
+PINNED: dict[str, str] = json.loads((ROOT / "tests/promises/releases.json").read_text())
+"""The commit of each release that has a compatibility list, newest first."""
 _PATIENCE_S = 60
 
 
@@ -118,6 +122,12 @@ def before_members(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> 
 def release_0_12(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
     """0.12.0."""
     return _shared(RELEASE_0_12, tmp_path_factory, worker_id)
+
+
+@pytest.fixture(scope="session")
+def release_0_17(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
+    """0.17.0, of level 19."""
+    return _shared(RELEASE_0_17, tmp_path_factory, worker_id)
 
 
 def _shared(commit: str, tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:

@@ -39,7 +39,14 @@ EXTENDED_ONLY = {
     "unit/cli": "completion",
     "web": "schemathesis",
 }
-_EXTENDED_FIXTURES = {"before_members", "before_runs", "old_release", "redis_port", "release_0_12"}
+_EXTENDED_FIXTURES = {
+    "before_members",
+    "before_runs",
+    "old_release",
+    "redis_port",
+    "release_0_12",
+    "release_0_17",
+}
 
 
 def is_quick_file(path):
