@@ -20,7 +20,7 @@ from cluster.control.keyring import Keyring
 from cluster.control.topology import CONTROL
 from cluster.control.upgrade import Upgrade
 from cluster.gate.admission import Admission
-from cluster.levels import ACCESS, CHECKPOINTS, FIRST, LARGE_REDIS, LEVELS
+from cluster.levels import ACCESS, CHECKPOINTS, LARGE_REDIS, LEVELS
 from cluster.membership.leadership import Leadership
 from cluster.partition.alarm import Alarm
 from cluster.partition.postman import Postman
@@ -167,7 +167,7 @@ class Assembly:
             self.request_turn,
             note_level=data.directory.note_level,
             wait_s=config.level_wait_s,
-            is_new_cluster=data.is_new,
+            bootstrap_level=data.directory.bootstrap_level,
             levels=levels,
         )
         for number in data.replicas:
@@ -252,10 +252,9 @@ class Assembly:
         """The level of the cluster, even if a replica here is behind. Where none can tell, the
         nodes' releases do, and the leader has the last word."""
         data, levels = self._data, [each.replica.level for each in self.partitions.values()]
-        is_founding = data.is_new and data.directory.is_founder and max(levels, default=0) <= FIRST
-        if (is_founding or not levels) and self.upgrade.lacking(LARGE_REDIS) is None:
+        if not levels and self.upgrade.lacking(LARGE_REDIS) is None:
             return LARGE_REDIS
-        return max([data.directory.level, *levels])
+        return max([data.directory.level, data.directory.bootstrap_level(), *levels])
 
     def _route(self, admission: Admission, keyring: Keyring) -> None:
         """Lets messages of other nodes and requests of clients in."""

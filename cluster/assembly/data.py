@@ -117,6 +117,8 @@ class NodeData:
             is_first = self.directory.is_founder and not self.directory.generation
             self.is_new = is_first and not had_leader
             """True if no partition of this founder had a leader before this start."""
+            if self.is_new:
+                self.directory.record_bootstrap(NEWEST)
         except WalDamaged as damage:
             self.close()
             raise DataDamagedError(

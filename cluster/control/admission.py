@@ -84,7 +84,9 @@ def _remember(directory: DataDirectory, identity: Identity) -> Refused | None:
         if identity.cluster_id != directory.founding.cluster_id and directory.is_new:
             directory.adopt_cluster_id(identity.cluster_id)
         if identity.is_founder:
-            directory.remember_peer(node_id, identity.incarnation, identity.generation, is_unsure)
+            directory.remember_peer(
+                node_id, identity.incarnation, identity.generation, is_unsure, level=identity.level
+            )
     except IncarnationMismatch as mismatch:
         return Refused(RefusalCode.INCARNATION, str(mismatch))
     except DataDirectoryError as error:

@@ -6,6 +6,8 @@ Two files, each replaced as a whole (`cluster/storage/sealed_files.py`):
   program must know to open the directory (`cluster/levels.py`);
 - `peers.json`: the incarnation first seen of every other node, and whether it accepted ours.
 
+Both also record the levels that the nodes knew at the bootstrap (`DataDirectory.bootstrap_level`).
+
 Once members have changed, it has two more:
 
 - `replicas.json`: the id of each replica that it holds (`holdings.py`);
@@ -50,7 +52,7 @@ from cluster.control.founding import (
     found_cluster,
     listed,
 )
-from cluster.levels import ACCESS, FIRST, MEMBERS
+from cluster.levels import ACCESS, FIRST, MEMBERS, NEWEST
 from cluster.storage.sealed_files import (
     DataDirectoryError,
     Fsync,
@@ -71,6 +73,8 @@ class _PeerRecord(TypedDict):
     met: bool
     unsure: NotRequired[bool]
     """It knew the id of the cluster no better than this node."""
+    level: NotRequired[int]
+    """The level of the oldest release that it was seen with, if the bootstrap is recorded."""
 
 
 class DataDirectory:
@@ -91,6 +95,8 @@ class DataDirectory:
     """The last one that was stored."""
     level = FIRST
     """The level that a program must know to open the directory; no partition here is above it."""
+    _own_bootstrap_level = 0
+    """The newest level that this node knew at its bootstrap; 0 if that was not recorded."""
     _peers: dict[str, _PeerRecord]
 
     def __init__(
@@ -170,6 +176,30 @@ class DataDirectory:
         ]
         return sorted([(self.node_id, self.generation, self.incarnation), *peers])
 
+    def record_bootstrap(self, level: int) -> None:
+        """Records that this node, which knows `level`, bootstraps a cluster, unless it has met
+        another node. Call it only if no partition here has had a leader. Raises
+        DataDirectoryError."""
+        if self.is_new and not self._peers and level != self._own_bootstrap_level:
+            with self._level_lock:
+                self._own_bootstrap_level = level
+                self._write_founding(self.level)
+
+    def bootstrap_level(self) -> int:
+        """The level at which the cluster starts: the newest that all its initial nodes knew at the
+        bootstrap. It is 0 if this directory has no record of that.
+
+        A node with a replaced disk records a bootstrap too, but the others refuse it. So the result
+        is the first level until all of them have accepted this directory.
+        """
+        if not self.is_founder:
+            return 0
+        levels = [self._own_bootstrap_level]
+        levels += [peer.get("level", 0) for peer in self._peers.values()]
+        if sum(peer["met"] for peer in self._peers.values()) < len(self.founding.zones) - 1:
+            levels.append(FIRST)
+        return min(levels)
+
     def adopt_cluster_id(self, cluster_id: str) -> None:
         """Replaces the id of a new directory; synced when this returns. Raises
         DataDirectoryError."""
@@ -183,13 +213,20 @@ class DataDirectory:
                 raise
 
     def remember_peer(
-        self, node_id: int, incarnation: str, generation: int = 0, is_unsure: bool = False
+        self,
+        node_id: int,
+        incarnation: str,
+        generation: int = 0,
+        is_unsure: bool = False,
+        *,
+        level: int = 0,
     ) -> None:
         """Records the incarnation of a node; synced when this returns.
 
         Only the first incarnation, or one of a higher generation, may hold the founding replicas of
         the node. Raises IncarnationMismatch for another one, and DataDirectoryError when the
         record cannot be stored. Unless the node `is_unsure`, it confirms the id of the cluster.
+        `level` is the newest that its program knows.
         """
         known = self._peers.get(str(node_id))
         if known is None or generation > known["generation"]:
@@ -201,6 +238,8 @@ class DataDirectory:
                 "generation": generation,
                 "met": met,
             }
+            if self._own_bootstrap_level and not generation:
+                record["level"] = level
             self._store_peer(node_id, {**record, "unsure": True} if is_unsure else record)
         elif known["incarnation"] != incarnation:
             raise IncarnationMismatch(
@@ -209,8 +248,14 @@ class DataDirectory:
                 "it voted for and acknowledged. Start it with its former data directory, or with "
                 "an empty one: it then gets new copies from the others"
             )
-        elif known.get("unsure") and not is_unsure:
-            self._store_peer(node_id, {**known, "unsure": False})
+        else:
+            record = known.copy()
+            if known.get("unsure") and not is_unsure:
+                record["unsure"] = False
+            if level < known.get("level", 0):
+                record["level"] = level
+            if record != known:
+                self._store_peer(node_id, record)
 
     def note_level(self, level: int) -> None:
         """Makes `level` the one that programs must know to open the directory; synced when this
@@ -286,7 +331,12 @@ class DataDirectory:
 
     def _write_founding(self, level: int) -> None:
         owner = Owner(
-            self.node_id, self.incarnation, self.generation, self.founding, self._has_holdings
+            self.node_id,
+            self.incarnation,
+            self.generation,
+            self.founding,
+            self._has_holdings,
+            self._own_bootstrap_level,
         )
         write_founding(self.path, owner, level, self._fsync)
 
@@ -306,6 +356,8 @@ class DataDirectory:
             )
         self.incarnation = cast("str", content["incarnation"])
         self.level = cast("int", content.get("level", FIRST))
+        # After a downgrade, the return to the later release is an upgrade like any other.
+        self._own_bootstrap_level = min(cast("int", content.get("bootstrap_level", 0)), NEWEST)
         self.founding = founding_of(content)
         if parameters is not None:
             check_founding(self.founding, parameters, self.path)

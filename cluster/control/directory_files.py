@@ -55,6 +55,7 @@ class Owner(NamedTuple):
     founding: FoundingConfig
     has_holdings: bool = False
     """Whether `replicas.json` exists; without it, the directory would pass for a founding one."""
+    bootstrap_level: int = 0
 
 
 class Standing(NamedTuple):
@@ -175,6 +176,8 @@ def write_founding(directory: Path, owner: Owner, level: int, fsync: Fsync) -> N
     content: dict[str, object] = {**owner._asdict(), "founding": owner.founding.to_json()}
     if not owner.has_holdings:
         del content["has_holdings"]
+    if not owner.bootstrap_level:
+        del content["bootstrap_level"]
     if level == FIRST:
         # The first release can open this format, until the level is raised.
         write_sealed(directory / FOUNDING_FILE, content, fsync)

@@ -76,8 +76,8 @@ class Upgrade:
     """Tracks the levels that the nodes of a cluster know, and raises the level of partitions.
 
     `note_level` records the level in the data directory. `levels` are those that this node's
-    program knows. `is_new_cluster` is true if nothing was stored here before this start: there is
-    no former release to go back to, so the level is raised without waiting.
+    program knows. `bootstrap_level` is that of `DataDirectory`: below it there is no former release
+    to go back to, so neither the waiting time nor a hold applies.
     """
 
     def __init__(
@@ -90,7 +90,7 @@ class Upgrade:
         *,
         note_level: Callable[[int], None],
         wait_s: float,
-        is_new_cluster: bool = False,
+        bootstrap_level: Callable[[], int] = lambda: 0,
         levels: Sequence[Level] = LEVELS,
     ) -> None:
         self._partitions = partitions
@@ -98,7 +98,7 @@ class Upgrade:
         self._request_turn = request_turn
         self._note_level = note_level
         self._wait_s = wait_s
-        self._is_new_cluster = is_new_cluster
+        self._bootstrap_level = bootstrap_level
         self._levels = levels
         self._newest = levels[-1].number
         self.node_ids = tuple(node_ids)
@@ -128,6 +128,9 @@ class Upgrade:
 
     def connected(self, node_id: NodeId) -> None:
         self._connected.add(node_id)
+        level = self._bootstrap_level()
+        if level > FIRST and any(each.replica.level < level for each in self._partitions.values()):
+            self._next_check = 0.0
 
     def disconnected(self, node_id: NodeId) -> None:
         """Notes a lost connection, as the node may return with another release."""
@@ -172,6 +175,8 @@ class Upgrade:
         return f"it has to run on node {' and node '.join(lacking)} as well" if lacking else None
 
     def _when(self, level: Level) -> str:
+        if level.number <= self._bootstrap_level():
+            return "in a moment, as the cluster is new"
         where = self._where_unknown(level.number)
         if where is not None:
             return where
@@ -202,8 +207,8 @@ class Upgrade:
         now = self._clock.monotonic()
         if now < self._not_before:
             return
-        founds = self._is_new_cluster and present == FIRST
-        level = self._allowed(partition, at_once=founds)
+        founds = present == FIRST and self._bootstrap_level() > 0
+        level = self._allowed(partition)
         proposal = (group.term, level.number)
         if level.number <= present or self._proposed.get(partition.partition_id) == proposal:
             return
@@ -220,11 +225,12 @@ class Upgrade:
         logger.debug("partition %d is raised to level %d", partition.partition_id, level.number)
         self._request_turn(partition.partition_id)
 
-    def _allowed(self, partition: LevelledPartition, *, at_once: bool) -> Level:
+    def _allowed(self, partition: LevelledPartition) -> Level:
         """The highest level that a partition may have now."""
         control = self._partitions.get(CONTROL)
         # Older programs cannot open a directory with the control partition anyway.
         reached = FIRST if control is None else max(ACCESS, control.replica.level)
+        reached = max(reached, self._bootstrap_level())
         if partition is control:
             levels = [each.replica.level for each in self._partitions.values()]
             reached = max(reached, self.wanted, *levels)
@@ -234,7 +240,7 @@ class Upgrade:
         allowed = self._levels[0]
         for each in self._levels:
             known = all(each.number in self._since(node) for node in self.node_ids)
-            is_due = at_once or (decides and not self.is_held and self._due(each.number) <= now)
+            is_due = decides and not self.is_held and self._due(each.number) <= now
             if each.number <= reached or (known and is_due):
                 allowed = each
         return allowed

@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from cluster.levels import FREEZES
+from cluster.levels import FIRST
 from flo import App, Context, UnavailableError
 from flo.cli.cluster.freeze import set_frozen
 from flo.wire.messages.action import ActionInvoke
@@ -16,7 +16,7 @@ from flo.wire.status import Status
 from tests.access.kit import running
 from tests.access.web import http_client
 from tests.access.wires import resp, wire
-from tests.backup.client_kit import cluster_of
+from tests.backup.client_kit import Cluster, cluster_of
 from tests.backup.restore_kit import back_up, client_of, flo_json, restored
 from tests.integration.kit import eventually
 from tests.support.waiting import until
@@ -70,9 +70,6 @@ async def test_from_8_to_32_partitions_no_acknowledged_write_is_lost(tmp_path):
 
 async def test_it_lasts_through_restarts_and_needs_all_partitions(tmp_path):
     async with cluster_of(tmp_path, 3, replication=1, partition_count=3) as cluster:
-        # A partition that is restarted before it has its level waits as for an upgrade.
-        groups = [each for node in cluster.running for each in cluster.groups(node).values()]
-        await until(lambda: all(each.level >= FREEZES for each in groups))
         await cluster.kill(3)
         ran = await cluster.flo("cluster", "freeze", "--timeout", "1s")
         assert (ran.exit_code, "nothing was changed" in ran.stderr) == (3, True), ran.stderr
@@ -95,6 +92,22 @@ async def test_it_lasts_through_restarts_and_needs_all_partitions(tmp_path):
         assert (await cluster.flo("cluster", "unfreeze")).exit_code == 0
         status = await cluster.flo("cluster", "status", "--format", "json")
         assert json.loads(status.stdout)["frozen"] == []
+
+
+async def test_a_node_that_stopped_before_it_had_its_level_freezes_too(tmp_path, monkeypatch):
+    async with Cluster(tmp_path, 3, replication=1, partition_count=3) as cluster:
+        await cluster.start(3)
+        (partition,) = cluster.groups(3).values()
+        await until(lambda: partition.group.is_ready)
+        # It meets the others, and stops before it proposes the level.
+        monkeypatch.setattr(cluster.running[3]._parts.upgrade, "look_at", lambda _: None)
+        await cluster.start(1, 2)
+        await cluster.led()
+        assert partition.level == FIRST
+        await cluster.kill(3)
+        await cluster.start(3)
+        ran = await cluster.flo("cluster", "freeze")
+        assert ran.exit_code == 0, ran.stderr
 
 
 async def test_each_protocol_reads_and_cannot_write(tmp_path):

@@ -29,3 +29,4 @@ async def test_each_cut_restores_to_what_the_cluster_had(release, tmp_path):
         async with cluster_of(new) as cluster, cluster.client() as client:
             assert [json.loads(line) for line in await export_of(client)] == cut["lines"]
             assert [each.name for each in (await client.keys.list()).keys] == cut["keys"]
+            assert not cluster.running[1]._data.directory.bootstrap_level(), "it is not new"

@@ -226,6 +226,8 @@ class SimNode:
         if joined is not None:
             directory.succeed()
             directory.store_document(joined)
+        elif self.setup.is_new_cluster:
+            directory.record_bootstrap(self.release.newest_level)
         self.disk = Disk(storage, directory, {}, {}, KeyTable())
 
     @property

@@ -313,17 +313,30 @@ def test_a_lost_disk_ends_the_time_only_once_all_nodes_know_configurations():
 
 
 def test_a_new_cluster_has_its_level_before_anything_else():
-    cluster = Cluster(is_new_cluster=True)
+    recorded = FIRST
+    cluster = Cluster(bootstrap_level=lambda: recorded)
     cluster.connect(2)
     cluster.upgrade.look_at(cluster.partition)
     assert not cluster.group.proposed
+    recorded = NEWEST
     cluster.connect(3)
+    assert "in a moment" in cluster.upgrade.pending()
     cluster.upgrade.look_at(cluster.partition)
     assert cluster.group.proposed == [(NEWEST, LEVELS[-1].release)]
 
 
+@pytest.mark.parametrize("present", [FIRST, levels.ACCESS])
+@pytest.mark.parametrize("is_held", [False, True])
+def test_a_partition_that_missed_the_bootstrap_gets_that_level_and_no_later_one(present, is_held):
+    cluster = Cluster(bootstrap_level=lambda: NEWEST, levels=(*LEVELS, NEXT))
+    cluster.partition.replica.level, cluster.upgrade.is_held = present, is_held
+    cluster.connect(2, NEXT.number)
+    cluster.connect(3, NEXT.number)
+    assert cluster.after(1) == [(NEWEST, LEVELS[-1].release)]
+
+
 def test_a_later_level_waits_in_a_new_cluster_too():
-    cluster = Cluster(is_new_cluster=True, levels=(*LEVELS, NEXT))
+    cluster = Cluster(bootstrap_level=lambda: NEWEST, levels=(*LEVELS, NEXT))
     cluster.partition.replica.level = NEWEST
     cluster.connect(2, NEXT.number)
     cluster.connect(3, NEXT.number)

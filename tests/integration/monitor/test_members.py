@@ -11,7 +11,6 @@ import pytest
 
 from cluster.assembly.data import NodeData
 from cluster.control.document import Document
-from cluster.control.upgrade import Upgrade
 from cluster.levels import LEVELS, MEMBERS
 from cluster.membership.registry import Change
 from tests.integration.kit import eventually
@@ -208,7 +207,7 @@ def _are_level(nodes: Watched) -> bool:
 async def test_upgrade_awaited(tmp_path: Path) -> None:
     async with Watched(tmp_path, 3) as nodes:
         with pytest.MonkeyPatch.context() as former:
-            former.setattr(Upgrade, "_allowed", lambda *_, **__: BEFORE_MEMBERS)
+            former.setattr("cluster.assembly.data.NEWEST", BEFORE_MEMBERS.number)
             await nodes.start(1, 2, 3)
             await nodes.ready()
             await nodes.order("cluster", "upgrade", "--hold")
