@@ -113,5 +113,5 @@ def releases(known: Known) -> list[Trouble]:
 
 
 def release(version: str) -> str:
-    """The release in `0.4.0 (commit 5df20b3)`."""
-    return version.partition(" ")[0]
+    """The release in `0.4.0 (commit 5df20b3)` or `0.4.0.dev0`, as its level names it."""
+    return version.partition(" ")[0].partition(".dev")[0]

@@ -11,7 +11,7 @@ from cluster.control.document import Document, NodeRecord
 from cluster.control.founding import FoundingParameters, found_cluster
 from cluster.control.topology import Topology
 from cluster.findings import Finding
-from cluster.levels import NEWEST
+from cluster.levels import NEWEST, release_of
 from cluster.monitor.event_log import Chronicle, Look
 from cluster.raft.configuration import Configuration, ReplicaId
 from cluster.raft.messages import MalformedMessageError
@@ -214,6 +214,14 @@ def test_findings_that_last_are_logged_with_their_code(caplog) -> None:
     assert caplog.records[0].levelname == "ERROR"
     node.findings = []
     assert node.said(3) == ["solved: no_leader: no leader"]
+
+
+def test_a_dev_version_does_not_differ_from_a_node_known_only_by_its_level(caplog) -> None:
+    node = Observed(caplog)
+    node.reports.knows(2, NEWEST)
+    for _ in range(2):
+        assert node.reports.releases_differ_s(f"{release_of(NEWEST)}.dev0 (commit abc)") == 0
+        node.clock.advance(90)
 
 
 def test_reports_know_releases(caplog) -> None:
