@@ -37,13 +37,13 @@ def runs_in_order(page: Path) -> bool:
     return MARK in page.read_text() or any(map(_file_name, blocks(page)))
 
 
-def run_in_order(page: Path, site: Site, root: Path) -> None:
+def run_in_order(page: Path, site: Site, root: Path, alike=like) -> None:
     found = list(blocks(page, root))
     workers: dict[str, _Worker] = {}
     try:
         for at, block in enumerate(found):
             if block.language == "console":
-                _run_commands(block, site, workers)
+                _run_commands(block, site, workers, alike)
             elif name := _file_name(block):
                 is_changed = (site.directory / name).exists()
                 _write(name, block, site, found[at + 1 :])
@@ -77,14 +77,14 @@ def _write(name: str, block: Block, site: Site, later: list[Block]) -> None:
         run_apart(block, text, site)
 
 
-def _run_commands(block: Block, site: Site, workers: dict[str, "_Worker"]) -> None:
+def _run_commands(block: Block, site: Site, workers: dict[str, "_Worker"], alike) -> None:
     for command in commands(block):
         if _WORKER.match(command.text):
             worker = workers.setdefault(command.text, _Worker(command, site))
             worker.restart()
             worker.check_output(command.expected)
         elif command.elsewhere is None:
-            run_command(command, site)
+            run_command(command, site, alike)
 
 
 class _Worker:

@@ -3,16 +3,16 @@
 import pytest
 
 from tests.docs.conftest import cluster, new_site, programs
-from tests.promises.snippets import RELEASES
+from tests.support.old_release import PINNED, pinned_release, release_id
 
 __all__ = ["cluster", "new_site", "programs"]
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def commit(request):
+@pytest.fixture(scope="module", params=PINNED, ids=release_id)
+def version(request):
     return request.param
 
 
 @pytest.fixture
-def release(commit, request):
-    return request.getfixturevalue(RELEASES[commit])
+def release(version, request):
+    return pinned_release(version, request)

@@ -1,9 +1,10 @@
-"""Runs the pages of 0.12.0 whose commands need nodes or a worker started between them.
+"""Runs the pages of releases whose commands need nodes or a worker started between them.
 
-The headings and their order are those of that release, and do not follow the present pages.
+The headings here are those of 0.12.0. Later releases have theirs in their own tests/docs.
 """
 
 import asyncio
+import runpy
 import subprocess
 import sys
 import time
@@ -45,16 +46,26 @@ STORIES: dict[str, list[Step]] = {
 }
 
 
-def operations(folder, programs, directory):
-    for name, steps in STORIES.items():
+def operations(folder, programs, directory, stories=STORIES):
+    for name, steps in stories.items():
         (directory / name).mkdir()
         with machines_for(folder, programs, directory / name) as machines:
             run_story(steps, machines)
 
 
-def backup(page, programs, directory):
-    run_cases(page, CONTINUOUS, "One node left", programs, directory)
-    asyncio.run(run_continuous(page, CONTINUOUS, programs, directory))
+def backup(page, programs, directory, continuous=CONTINUOUS, last="One node left"):
+    run_cases(page, continuous, last, programs, directory)
+    asyncio.run(run_continuous(page, continuous, programs, directory))
+
+
+def membership(page, programs, directory):
+    test = runpy.run_path(str(page.parents[2] / "tests/docs/test_operations_pages.py"))
+    operations(page, programs, directory, test["STORIES"])
+
+
+def later_backup(page, programs, directory):
+    test = runpy.run_path(str(page.parents[2] / "tests/docs/test_backup_page.py"))
+    backup(page, programs, directory, test["CONTINUOUS"], test["LAST"])
 
 
 def first_ironflow_function(page, programs, directory):
@@ -79,4 +90,7 @@ RUNNERS = {
     "docs/backup.md": backup,
     "docs/ironflow.md": first_ironflow_function,
     "docs/operations": operations,
+    "docs/compatibility/ironflow.md": first_ironflow_function,
+    "docs/operate/backup.md": later_backup,
+    "docs/operate/membership.md": membership,
 }

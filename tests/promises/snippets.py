@@ -9,17 +9,23 @@ from hashlib import sha256
 from pathlib import Path
 
 from tests.docs.console import commands, commands_of
+from tests.docs.in_order import runs_in_order
 from tests.docs.pages import ROOT, blocks, page_id, pages
+from tests.support.old_release import PINNED
 
-RELEASES = {"bd2eafb": "release_0_12", "5df20b3": "old_release"}
-"""The fixture of each commit, newest first."""
 INDEXES = Path(__file__).parent / "indexes"
 LANGUAGES = ("python", "toml", "yaml")
-PROCEDURES = ("docs/backup.md", "docs/operations")
-IRONFLOW = "docs/ironflow.md"
+PROCEDURES = (
+    "docs/backup.md",
+    "docs/operations",
+    "docs/operate/backup.md",
+    "docs/operate/membership.md",
+)
+IRONFLOW = ("docs/ironflow.md", "docs/compatibility/ironflow.md")
 LEFT_OUT = {
     r"pip install |make( |$)|\. \.venv/bin/activate$": "it installs Flo",
     r"docker ": "it needs the image",
+    r"eval ": "it needs an interactive shell",
     r"flo up( |$)": "it takes ports 9000 to 9002 until Ctrl-C",
     r"flo node (?!.*--print-config)": "it serves until it is stopped; the list has its options",
     r"FLO_CONFIG=client\.toml ": "its hosts are other machines; the file itself is tried",
@@ -55,15 +61,22 @@ def index_of(root):
 
     for page in pages(root):
         place = page_id(page, root)
-        for language in LANGUAGES:
+        # Up to 0.12.0, a block with a file name was a program like any other.
+        is_ordered = (root / "tests/docs/in_order.py").exists() and runs_in_order(page)
+        # Such a page of a release can only run as a whole.
+        has_snippets = root == ROOT or not is_ordered
+        for language in LANGUAGES if has_snippets else ("toml", "yaml"):
             add(language, place, [digest(each.text) for each in blocks_of(page, root, language)])
-        found = commands_of(page) if root == ROOT else old_commands(page, root)
-        add("console", place, [digest(each.text, each.expected) for each in found])
+        if has_snippets:
+            found = commands_of(page) if root == ROOT else old_commands(page, root)
+            add("console", place, [digest(each.text, each.expected) for each in found])
         code = [digest(each.text) for each in blocks(page, root) if each.language != "text"]
+        if is_ordered:
+            add("procedure", place, code)
         for procedure in PROCEDURES:
             if page.is_relative_to(root / procedure):
                 add("procedure", procedure, code)
-        if place == IRONFLOW:
+        if place in IRONFLOW:
             add("procedure", place, code[:2])
     for program in sorted((root / "examples").glob("[!_]*.py")):
         files = sorted(program.parent.glob(f"{program.stem}.*"))
@@ -71,8 +84,8 @@ def index_of(root):
     return index
 
 
-def read_index(commit):
-    return json.loads((INDEXES / f"{commit}.json").read_text())
+def read_index(version):
+    return json.loads((INDEXES / f"{PINNED[version][:7]}.json").read_text())
 
 
 def uncovered(kind, digests, indexes):
@@ -85,12 +98,12 @@ def uncovered(kind, digests, indexes):
 
 
 def to_run(*, everything):
-    """Yields commit, kind, path and digests. A snippet of several releases comes once."""
+    """Yields version, kind, path and digests. A snippet of several releases comes once."""
     covered = [] if everything else [index_of(ROOT)]
-    for commit in RELEASES:
-        index = read_index(commit)
+    for version in PINNED:
+        index = read_index(version)
         for kind, places in index.items():
             for place, digests in places.items():
                 if missing := uncovered(kind, digests, covered):
-                    yield commit, kind, place, missing
+                    yield version, kind, place, missing
         covered.append(index)

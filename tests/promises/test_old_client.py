@@ -14,16 +14,23 @@ from bench.harness.local_cluster import LocalCluster
 from tests.promises.compare import broken
 from tests.promises.write import LISTS, listed
 from tests.support.led_cluster import led_cluster
-from tests.support.old_release import COMMIT, PRESENT, MixedCluster, OldRelease
+from tests.support.old_release import (
+    PINNED,
+    PRESENT,
+    MixedCluster,
+    OldRelease,
+    pinned_release,
+    release_id,
+)
 
 PROGRAMS = Path(__file__).parent / "programs"
 _PATIENCE_S = 120
 
 
 @pytest.fixture(scope="module")
-def cluster(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+def cluster(version: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """Present nodes, new for each release, since the programs expect an empty namespace."""
-    with led_cluster(tmp_path_factory.mktemp(commit)) as running:
+    with led_cluster(tmp_path_factory.mktemp(version)) as running:
         yield running
 
 
@@ -35,16 +42,16 @@ def old_nodes(release: OldRelease, tmp_path: Path) -> Iterator[MixedCluster]:
 
 
 def test_an_old_program_uses_all_primitives_while_a_node_dies(
-    commit: str, release: OldRelease, cluster: LocalCluster
+    version: str, release: OldRelease, cluster: LocalCluster
 ) -> None:
     run_while_a_node_dies(release, cluster)
-    if not COMMIT.startswith(commit):
+    if version != "0.1.0":
         run_while_a_node_dies(release, cluster, "functions.py")
 
 
-def test_a_present_program_does_so_with_old_nodes(commit: str, old_nodes: MixedCluster) -> None:
+def test_a_present_program_does_so_with_old_nodes(version: str, old_nodes: MixedCluster) -> None:
     run_while_a_node_dies(PRESENT, old_nodes)
-    if COMMIT.startswith(commit):
+    if version == "0.1.0":
         # The first release refuses what it does not know.
         done = PRESENT.flo("--host", old_nodes.endpoints, "export")
         assert done.returncode == 3
@@ -100,9 +107,10 @@ def test_old_commands(release: OldRelease, cluster: LocalCluster) -> None:
     assert json.loads(flo("cluster", "status", "--format", "json"))["node_count"] == 3
 
 
-def test_old_commands_print_the_same_json_with_present_nodes(release_0_12, tmp_path):
-    promised = json.loads((LISTS / "bd2eafb.json").read_text())
+@pytest.mark.parametrize("old", [each for each in PINNED if each != "0.1.0"], ids=release_id)
+def test_old_commands_print_the_same_json_with_present_nodes(old, request, tmp_path):
+    promised = json.loads((LISTS / f"{PINNED[old][:7]}.json").read_text())
     with led_cluster(tmp_path) as nodes:
-        found = list(broken(promised, listed(release_0_12.source, nodes.endpoints)))
+        found = list(broken(promised, listed(pinned_release(old, request).source, nodes.endpoints)))
     # A restore runs the state machine itself, so no release restores a backup of a later level.
     assert [each for each in found if not each.startswith("answers: restore: ")] == []

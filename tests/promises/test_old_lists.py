@@ -11,8 +11,8 @@ from tests.support.old_release import OldRelease
 FIRST = LISTS / "5df20b3.json"
 
 
-def test_the_index_has_every_snippet(commit, release):
-    assert read_index(commit) == index_of(release.source)
+def test_the_index_has_every_snippet(version, release):
+    assert read_index(version) == index_of(release.source)
 
 
 def test_the_list_has_every_object_that_the_pages_show(old_release: OldRelease) -> None:

@@ -3,6 +3,7 @@
 import importlib.util
 import json
 from contextlib import chdir
+from itertools import takewhile
 from pathlib import Path
 from typing import cast
 
@@ -14,24 +15,25 @@ from tests.docs.conftest import emptied
 from tests.docs.console import run_command
 from tests.docs.docstrings import all_examples, prints, sampled_examples
 from tests.docs.execute import like
+from tests.docs.in_order import run_in_order
 from tests.docs.programs import check_workflow, run_example, run_program
 from tests.promises import procedures
-from tests.promises.snippets import RELEASES, blocks_of, digest, old_commands, to_run
-from tests.support.old_release import PRESENT, OldRelease
+from tests.promises.snippets import blocks_of, digest, old_commands, to_run
+from tests.support.old_release import PINNED, PRESENT, OldRelease, pinned_release, release_id
 from tests.support.ports import free_base_port
 
 
 def pytest_generate_tests(metafunc):
     if "digests" in metafunc.fixturenames:
         cases = list(to_run(everything=metafunc.config.getoption("--long")))
-        ids = ["-".join(case[:3]) for case in cases]
+        ids = [f"{release_id(version)}-{kind}-{place}" for version, kind, place, _ in cases]
         metafunc.parametrize(("written_for", "kind", "place", "digests"), cases, ids=ids)
 
 
 @pytest.mark.timeout(900)
 def test_what_was_documented_still_works(written_for, kind, place, digests, request):
     fixture = request.getfixturevalue
-    root = fixture(RELEASES[written_for]).source
+    root = pinned_release(written_for, request).source
     path = root / place
     if kind == "console":
         for command in old_commands(path, root):
@@ -39,6 +41,8 @@ def test_what_was_documented_still_works(written_for, kind, place, digests, requ
     elif kind == "example":
         done = PRESENT.python("-W", "error", str(path), fixture("cluster").endpoints)
         assert (done.returncode, done.stdout, done.stderr) == (0, prints(path), "")
+    elif kind == "procedure" and place not in procedures.RUNNERS:
+        run_in_order(path, fixture("new_site"), root, alike_or_grown)
     elif kind == "procedure":
         procedures.RUNNERS[place](path, fixture("programs"), fixture("tmp_path"))
     else:
@@ -97,12 +101,17 @@ def test_only_new_keys_are_let_through() -> None:
 
 @pytest.mark.timeout(900)
 def test_the_examples_of_docstrings_run(
-    request: pytest.FixtureRequest, cluster: LocalCluster, programs: Path, tmp_path: Path
+    version: str,
+    request: pytest.FixtureRequest,
+    cluster: LocalCluster,
+    programs: Path,
+    tmp_path: Path,
 ) -> None:
-    """Those that tests/docs does not run in every run."""
+    """Those that tests/docs does not run in every run, and that no newer release has."""
     present = {example.text for example, is_long in sampled_examples() if not is_long}
-    sources = [request.getfixturevalue(name).source for name in RELEASES.values()]
-    old = {example.text: example for source in sources for example in all_examples(source)}
+    for newer in takewhile(lambda each: each != version, PINNED):
+        present |= {each.text for each in all_examples(pinned_release(newer, request).source)}
+    old = {each.text: each for each in all_examples(pinned_release(version, request).source)}
     for number, example in enumerate(old.values()):
         if example.text not in present:
             directory = tmp_path / str(number)

@@ -1,6 +1,8 @@
 """Nothing that a release offered is gone or has changed: see DESIGN.md."""
 
 import json
+import re
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 from typing import cast
@@ -8,6 +10,7 @@ from typing import cast
 import pytest
 
 from bench.harness.local_cluster import LocalCluster
+from tests.docs.pages import pages
 from tests.promises.compare import Listing, broken
 from tests.promises.write import LISTS, listed
 from tests.support.old_release import ROOT
@@ -30,6 +33,57 @@ def present(cluster: LocalCluster) -> Listing:
 def test_what_a_release_offered_is_there(path: Path, present: Listing) -> None:
     missed = list(broken(read(path), present))
     assert not missed, "\n".join([f"since {path.stem}:", *missed, ADVICE])
+
+
+def documented_names():
+    """Yields the module and the name of whatever pages and examples import, or name in full."""
+    for path in (*pages(), *ROOT.glob("examples/**/*.py")):
+        text = path.read_text()
+        found = re.findall(r"(?<![\w./])(?:flo|cluster)(?:\.\w+)+", text)
+        for module, names in re.findall(r"from ((?:flo|cluster)\S*) import (\([^)]*|.*)", text):
+            found += [f"{module}.{name}" for name in re.findall(r"\w+", names)]
+        for dotted in set(found):
+            module, *rest = dotted.split(".")
+            while rest and is_module(f"{module}.{rest[0]}"):
+                module += f".{rest.pop(0)}"
+            # Names of loggers, spans and files look alike.
+            if rest and hasattr(import_module(module), rest[0]):
+                yield module, rest[0]
+
+
+@cache
+def is_module(name):
+    folder, _, last = name.replace(".", "/").rpartition("/")
+    # By listing, since some file systems ignore case.
+    return any(each.stem == last for each in (ROOT / folder).glob("*"))
+
+
+def test_every_documented_name_is_listed(present: Listing) -> None:
+    names = {f"{module}.{name}" for module, name in documented_names()}
+    assert {"flo.django.start_on_commit", "flo.django.tasks.FloBackend"} <= names
+    assert not names - present["names"].keys(), "add them to public/names.py"
+
+
+def test_every_module_with_exports_is_listed(present: Listing) -> None:
+    internal = {"cluster.findings", "cluster.peers", "flo.wire.connection", "flo.wire.crc"}
+    modules = {
+        ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
+        for package in ("flo", "cluster")
+        for path in (ROOT / package).rglob("*.py")
+        if "\n__all__" in path.read_text()
+    }
+    public = {each for each in modules - internal if "._" not in each}
+    names = {f"{each}.{name}" for each in public for name in import_module(each).__all__}
+    assert not names - present["names"].keys(), "add their modules to public/names.py"
+
+
+def test_every_command_has_its_answer_listed(present: Listing) -> None:
+    without_json = {"bench", "chaos", "completion", "node", "up"}
+    commands = {each[4:] for each in present["commands"] if " -" not in each}
+    groups = {each.rpartition(" ")[0] for each in commands}
+    wanted = {each for each in commands - groups if each.split()[0] not in without_json}
+    run = {name.partition(" (")[0] for name, entry in present["answers"].items() if entry["keys"]}
+    assert not wanted - run, "run them in public/later_answers.py"
 
 
 @pytest.mark.parametrize(

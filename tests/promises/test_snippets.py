@@ -6,9 +6,12 @@ from tests.promises.snippets import index_of, uncovered
 
 PROGRAM = "```python\nprint(1)\n```\n"
 SET, GET = "```console\n$ flo kv set a 1\n```\n", "```console\n$ flo kv get a\n1\n```\n"
+MODULE = "```python\n# shop.py\nprice = 1\n```\n"
 RELEASED = {
     "README.md": PROGRAM + SET + GET,
     "docs/backup.md": SET,
+    "docs/shop.md": MODULE + GET,
+    "tests/docs/in_order.py": "",
     "examples/order.py": "pass",
     "examples/order.yaml": "name: order",
 }
@@ -31,6 +34,8 @@ def indexed(root, files):
         ({"README.md": PROGRAM + GET + SET}, ["console"]),
         ({"README.md": PROGRAM + SET, "docs/split.md": GET}, ["console"]),
         ({"docs/backup.md": "", "docs/moved.md": SET}, ["procedure"]),
+        ({"docs/shop.md": "", "docs/moved.md": MODULE + PROGRAM + GET}, []),
+        ({"docs/shop.md": MODULE.replace("1", "2") + GET}, ["procedure"]),
         ({"examples/order.yaml": "name: other"}, ["example"]),
     ],
 )

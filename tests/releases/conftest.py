@@ -5,10 +5,11 @@ from pathlib import Path
 import pytest
 
 from tests.releases.kept import KEPT, Kept
+from tests.support.old_release import release_id
 
 
 def _id(source: Path) -> str:
-    return f"{source.parent.name}-{source.name}"
+    return f"{release_id(source.parent.name, KEPT[-1].parent.name)}-{source.name}"
 
 
 def _is_sampled(source: Path) -> bool:

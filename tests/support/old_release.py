@@ -130,6 +130,21 @@ def release_0_17(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Ol
     return _shared(RELEASE_0_17, tmp_path_factory, worker_id)
 
 
+def pinned_release(version: str, request: pytest.FixtureRequest) -> OldRelease:
+    """Any release of `PINNED`, which so needs no fixture of its own."""
+    fixture = request.getfixturevalue
+    return _shared(PINNED[version], fixture("tmp_path_factory"), fixture("worker_id"))
+
+
+def release_id(version: str, newest: str = next(iter(PINNED))) -> str:
+    """A parameter id with which `-k "not superseded"` selects the newest release."""
+    return version if version == newest else f"{version}-superseded"
+
+
+def version_key(version: str) -> tuple[int, ...]:
+    return tuple(map(int, version.split(".")[:3]))
+
+
 def _shared(commit: str, tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
     """A release, unpacked once for all workers.
 

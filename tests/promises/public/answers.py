@@ -3,6 +3,10 @@
 import asyncio
 import json
 import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TypeAlias, cast
 from uuid import uuid4
 
@@ -11,7 +15,7 @@ from click.testing import CliRunner
 import flo
 from flo.cli import main
 
-from . import later_answers
+from . import commands, later_answers
 from .names import Entry
 
 Json: TypeAlias = object
@@ -27,6 +31,24 @@ class Runner:
         self.endpoints, self.namespace = endpoints, f"list-{uuid4().hex}"
         self._options = ("--host", endpoints, "--format", "json")
         self.entries: dict[str, Entry] = {}
+        self._commands = commands.found()
+
+    def has(self, words: str) -> bool:
+        """Whether the release has this command or option."""
+        return f"flo {words}" in self._commands
+
+    @contextmanager
+    def serving(self, words: str, *arguments: str, stream: str = "stdout") -> Iterator[None]:
+        """For a command that runs until SIGTERM: notes its first line, and its exit code."""
+        command = [sys.executable, "-m", "flo.cli", *self._options, *words.split(), *arguments]
+        with subprocess.Popen(command, **{stream: subprocess.PIPE}) as process:
+            try:
+                found = json.loads(getattr(process, stream).readline())
+                yield
+            finally:
+                process.terminate()
+                process.communicate()
+        self.note(words, found, exit_code=process.returncode)
 
     def __call__(
         self, words: str, *arguments: str, case: str = "", given: bytes = b""

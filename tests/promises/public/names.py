@@ -10,13 +10,21 @@ import time
 from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
+from pathlib import Path
 from typing import TypeAlias
 
 Entry: TypeAlias = dict[str, object]
 
 PACKAGES = ("flo", "flo.sync", "flo.wire", "cluster")
 """All that stands in their `__all__`."""
-LATER_PACKAGES = ("flo.jobs", "flo.jobs.web", "flo.web")
+LATER_PACKAGES = (
+    "flo.django",
+    "flo.django.tasks",
+    "flo.jobs",
+    "flo.jobs.web",
+    "flo.testing",
+    "flo.web",
+)
 """The same, in the releases that have them."""
 DOCUMENTED = (
     "cluster.errors.NodeRemovedError",
@@ -45,6 +53,7 @@ IMPORTED = (
     "flo.client.FloClient",
     "flo.kv.KVOperations",
     "flo.kv_txn.Transaction",
+    "flo.namespaces.NamespaceOperations",
     "flo.queue.QueueOperations",
     "flo.retry.DEFAULT_RETRY_POLICY",
     "flo.retry.RetryPolicy",
@@ -64,6 +73,7 @@ GIVEN = re.compile(
 )
 """Classes whose objects only clients and nodes make: how is their own matter."""
 
+_FOREIGN = {*sys.stdlib_module_names, "django", "django_tasks"}
 _PROTOCOLS = (
     *("__aenter__", "__aiter__", "__anext__", "__await__", "__bytes__", "__call__"),
     *("__contains__", "__enter__", "__getitem__", "__iter__", "__len__", "__lt__", "__next__"),
@@ -95,10 +105,12 @@ def found() -> dict[str, Entry]:
 def _import(where: str) -> object:
     """None when it is not there."""
     module, _, name = where.rpartition(".")
-    try:
-        return getattr(import_module(module), name, None)
-    except ModuleNotFoundError:
+    package, *rest = module.split(".")
+    # An editable installation would supply the present module where a release has none.
+    path = Path(*import_module(package).__path__, *rest)
+    if not ((path / "__init__.py").exists() or path.with_suffix(".py").exists()):
         return None
+    return getattr(import_module(module), name, None)
 
 
 def described(where: str, value: object) -> dict[str, Entry]:
@@ -152,7 +164,7 @@ def _members(where: str, kind: type) -> tuple[dict[str, Entry], set[str]]:
     methods: dict[str, Entry] = {}
     attributes: set[str] = set()
     for part in kind.__mro__:
-        if part.__module__.partition(".")[0] in sys.stdlib_module_names:
+        if part.__module__.partition(".")[0] in _FOREIGN:
             continue
         for name in {*vars(part), *getattr(part, "__annotations__", {}), *_set_by(part)}:
             if not _shown(name) and name not in _PROTOCOLS:
