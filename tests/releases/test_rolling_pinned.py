@@ -1,0 +1,38 @@
+"""Real nodes of each release from 0.17.0 on are upgraded and downgraded under load."""
+
+import pytest
+
+from cluster.levels import LEVELS, NEWEST, release_of
+from flo import __version__
+from tests.integration.kit import check_replicas_agree
+from tests.releases.deliveries import delivering
+from tests.releases.upgraded import Upgraded, loaded
+from tests.support.old_release import PINNED, PRESENT, pinned_release, release_id, version_key
+
+NODES = (1, 2, 3)
+VERSIONS = [each for each in PINNED if (0, 17) < version_key(each) < version_key(__version__)]
+
+
+@pytest.mark.early
+@pytest.mark.parametrize("version", VERSIONS, ids=lambda each: release_id(each, VERSIONS[0]))
+async def test_nodes_are_upgraded_go_back_and_rise(version, request, tmp_path):
+    old = pinned_release(version, request)
+    level = max(each.number for each in LEVELS if version_key(each.release) <= version_key(version))
+    with Upgraded(dict.fromkeys(NODES, old), tmp_path, partitions=4) as cluster:
+        await cluster.reach(level)
+        async with loaded(cluster) as traffic, delivering(cluster) as deliveries:
+            for release in (PRESENT, old, PRESENT):
+                for node in NODES:
+                    await cluster.change(release, traffic, node)
+                    await deliveries.more()
+                assert await cluster.is_at(level)
+                assert {cluster.level_on_disk(node) for node in NODES} == {level}
+            await cluster.flo("cluster", "upgrade", "--now", "--wait")
+            await cluster.reach(NEWEST)
+        await check_replicas_agree(cluster)
+        assert not [node for node in NODES if "Traceback" in cluster.log(node)]
+
+        if level < NEWEST:
+            with pytest.raises(RuntimeError, match="node 3 did not start"):
+                await cluster.restart(3, old)
+            assert f"use Flo {release_of(NEWEST)} or newer" in cluster.log(3)
