@@ -11,6 +11,8 @@ ROOT = Path(__file__).parents[2]
 
 def main(release: str, commit: str) -> None:
     """Runs `record` with the packages of a commit in the place of the present ones."""
+    if any((ROOT / "tests" / "releases" / release).glob("*.jsonl")):
+        sys.exit(f"{release} has stored data already, which is never made anew")
     with tempfile.TemporaryDirectory(prefix="flo-release-") as code:
         archive = ["git", "archive", commit, "flo", "cluster", "bench"]
         packed = subprocess.run(archive, cwd=ROOT, stdout=subprocess.PIPE, check=True)
