@@ -369,6 +369,9 @@ class Replay:
         return mismatch is not None
 
     def _block_for(self, mismatch: Mismatch) -> None:
+        if cause := self.doubted():
+            # Shortened, since a reason has a size limit and ends with the remedy.
+            mismatch = mismatch._replace(text=f"{cause:.300}; {mismatch.text}")
         with suppress(asyncio.CancelledError):
             self.block(self.matcher.reason(mismatch))
         self.matcher.record(mismatch)

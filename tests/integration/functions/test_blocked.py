@@ -12,6 +12,7 @@ from flo.functions._history.reasons import reasons
 from flo.functions._runtime import blocked
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.support.deploys import serve_ready
+from tests.support.editions import both_editions
 
 
 @dataclass
@@ -43,7 +44,7 @@ def no_timed_tries(monkeypatch):
     monkeypatch.setattr(blocked, "_PAUSE_MS", 3_600_000)
 
 
-def app_of(code, edition=1, **options):
+def app_of(code, edition=2, **options):
     app = App(edition=edition)
     app.function(name="order", **{"backoff": 0, **options})(code)
     return app
@@ -53,13 +54,13 @@ async def is_blocked(run):
     return (await seen(run, lambda details: details.status.blocked)).status
 
 
-def shop(effects, edit=""):
+def shop(effects, edit="", edition=2):
     """An order that has passed a step, a message, an event and a call when it waits for `end`."""
 
     def kind(what):
         return NewParcel if edit == what else Parcel
 
-    app = App()
+    app = App(edition=edition)
 
     @app.function
     async def pack() -> kind("child"):
@@ -100,8 +101,8 @@ def shop(effects, edit=""):
     return app
 
 
-async def waiting_order(node, client, effects):
-    async with node.serve(shop(effects)) as worker:
+async def waiting_order(node, client, effects, edition=2):
+    async with node.serve(shop(effects, edition=edition)) as worker:
         await worker.announce()
         run = await client.start("order", {"id": 1})
         await run.send("label", {"id": 1})
@@ -112,22 +113,28 @@ async def waiting_order(node, client, effects):
 
 @pytest.mark.usefixtures("no_timed_tries")
 @pytest.mark.parametrize(
-    ("edit", "reason"),
+    ("edition", "edit", "reason"),
     [
-        ("input", "an input that earlier code could"),
-        ("result", "cannot read step 0 (step:ship#1)"),
-        ("message", "(receive:label#1)"),
-        ("child", "(call:pack#1)"),
-        ("raises", "KeyError: 'setting'"),
-        ("inserted", "a new step"),
-        ("branch", "a new branch"),
+        (2, "input", "an input that earlier code could"),
+        (2, "result", "cannot read step 0 (step:ship#1)"),
+        (2, "message", "cannot read step 2 (receive:label#1)"),
+        (1, "message", "cannot read step 2 (receive:label#1)"),
+        (2, "child", "(call:pack#1)"),
+        (2, "raises", "KeyError: 'setting'"),
+        (2, "inserted", "asks for the new step step:broken#1 first"),
+        (1, "inserted", "a new step"),
+        (1, "raises", "KeyError: 'setting'"),
+        (1, "branch", "a new branch"),
+        (2, "branch", "a new branch"),
     ],
 )
-async def test_a_bad_deploy_blocks_and_fitting_code_beside_it_goes_on(node, client, edit, reason):
+async def test_a_bad_deploy_blocks_and_fitting_code_beside_it_goes_on(
+    node, client, edition, edit, reason
+):
     effects = []
-    run = await waiting_order(node, client, effects)
+    run = await waiting_order(node, client, effects, edition)
     before = (await run.details()).steps
-    node.serve(shop(effects, edit))
+    node.serve(shop(effects, edit, edition))
     status = await is_blocked(run)
     assert reason in status.blocked
     assert (status.state, status.failures) == ("delayed", 0)
@@ -136,19 +143,20 @@ async def test_a_bad_deploy_blocks_and_fitting_code_beside_it_goes_on(node, clie
     await is_blocked(run)
     assert (await run.details()).steps[: len(before)] == before
     await run.send("verdict", "good")
-    node.serve(shop(effects))
+    node.serve(shop(effects, edition=edition))
     await run.result(PATIENCE_S)
     assert effects == ["ship"]
     assert "run.blocked" in [entry.type for entry in await run.history()]
 
 
-async def test_a_failure_after_a_deploy_was_taken_back_compensates(node, client):
+@both_editions
+async def test_a_failure_after_a_deploy_was_taken_back_compensates(node, client, edition):
     effects = []
-    run = await waiting_order(node, client, effects)
-    async with node.serve(shop(effects, "inserted")):
+    run = await waiting_order(node, client, effects, edition)
+    async with node.serve(shop(effects, "inserted", edition)):
         await is_blocked(run)
     await run.send("verdict", "bad")
-    node.serve(shop(effects))
+    node.serve(shop(effects, edition=edition))
     assert "returned" in await error_of(run)
     assert effects == ["ship", "recall"]
 
@@ -181,7 +189,8 @@ async def test_each_worker_tries_each_run_once(node, client):
     assert len(tries) < 48, "36, unless a worker took seconds to take a run that it had asked for"
 
 
-async def test_a_failure_after_a_dropped_step_or_a_bad_message_ends_the_run(node, client):
+@both_editions
+async def test_a_failure_after_a_dropped_step_or_a_bad_message_ends_the_run(node, client, edition):
     async def old(ctx: Context) -> None:
         await ctx.step(abs, 1)
         await new(ctx)
@@ -191,12 +200,12 @@ async def test_a_failure_after_a_dropped_step_or_a_bad_message_ends_the_run(node
             await ctx.receive("first", int)
         await ctx.receive("second", int)
 
-    async with node.serve(app_of(old)) as worker:
+    async with node.serve(app_of(old, edition)) as worker:
         await worker.announce()
         run = await client.start("order")
         await run.send("first", "no number")
         await seen(run, lambda it: it.status.state == "waiting" and it.status.step_count == 3)
-    node.serve(app_of(new))
+    node.serve(app_of(new, edition))
     await run.send("second", "none either")
     assert "second" in await error_of(run)
 
@@ -225,7 +234,11 @@ async def test_a_failure_beside_a_branch_that_is_slower_in_a_replay_ends_the_run
     assert "honest" in await error_of(await client.start("order"))
 
 
-async def test_a_rollback_waits_for_the_code_of_an_undo(node, client):
+@pytest.mark.parametrize(
+    ("edition", "reason"),
+    [(1, "the compensation 'recall'"), (2, "compensate recall#1), and the code leaves it out")],
+)
+async def test_a_rollback_waits_for_the_code_of_an_undo(node, client, edition, reason):
     undone = []
 
     def release(*, has_undo):
@@ -236,7 +249,7 @@ async def test_a_rollback_waits_for_the_code_of_an_undo(node, client):
             await ctx.receive("go")
             raise NonRetryableError("returned")
 
-        return app_of(order)
+        return app_of(order, edition)
 
     async with node.serve(release(has_undo=True)) as worker:
         await worker.announce()
@@ -244,7 +257,7 @@ async def test_a_rollback_waits_for_the_code_of_an_undo(node, client):
         await in_state(run, "waiting")
     await run.send("go")
     async with node.serve(release(has_undo=False)):
-        assert "the compensation 'recall'" in (await is_blocked(run)).blocked
+        assert reason in (await is_blocked(run)).blocked
     assert undone == []
     node.serve(release(has_undo=True))
     assert "returned" in await error_of(run)
@@ -319,7 +332,7 @@ async def test_a_bad_message_before_a_step_with_failed_attempts_blocks_nothing(n
 
 async def test_a_failure_beside_calls_that_register_undos_later_compensates(client):
     undone = []
-    app = App()
+    app = App(edition=2)
 
     @app.function
     async def book(ctx: Context, room: str) -> None:
@@ -365,19 +378,21 @@ async def test_a_run_whose_next_round_has_an_unreadable_input_is_blocked(client)
     assert "carrier" in ((await run.status()).blocked or "")
 
 
-async def test_a_rollback_goes_on_after_a_result_that_could_never_be_read(client):
+@pytest.mark.parametrize(("edition", "undos"), [(1, ["refund"]), (2, [])])
+async def test_a_result_that_could_never_be_read_ends_a_saga(client, edition, undos):
+    """Edition 2 refuses the result, which starts no rollback."""
     undone = []
 
     async def order(ctx: Context) -> None:
         ctx.compensate(undone.append, "refund")
         await ctx.step(weigh)
 
-    function = app_of(order, timeout="1h").functions["order"]
+    function = app_of(order, edition, timeout="1h").functions["order"]
     run = await client.start(function)
     while await serve_ready(client, function):
         pass
     status = await run.status()
-    assert (status.state, status.blocked, undone) == ("failed", None, ["refund"])
+    assert (status.state, status.blocked, undone) == ("failed", None, undos)
 
 
 @pytest.mark.parametrize("edition", [1, 2])
