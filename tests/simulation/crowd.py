@@ -57,7 +57,7 @@ class Crowd:
         self.redis = RedisCrowd(world, self._rng) if plan.has_redis else None
         if self.redis is not None:
             everybody = list(self.redis.everybody)
-        self.events = EventCrowd(world, self._rng) if plan.has_events else None
+        self.events = EventCrowd(world, self._rng, plan.edition) if plan.has_events else None
         if self.events is not None:
             everybody = list(self.events.everybody)
         self.clients = {number: everybody[number] for number in plan.workers}

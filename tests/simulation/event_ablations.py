@@ -3,11 +3,13 @@
 from itertools import count
 from types import SimpleNamespace
 from typing import NamedTuple
+from unittest.mock import AsyncMock
 
 import pytest
 
 from cluster.engine import followers_events, schedules
 from cluster.primitives.runs import lanes, listens, steps
+from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._store import system_keys as _system
 from flo.functions._store.events import CURSOR, TRIGGERS
 from flo.functions._store.schedules import Memo
@@ -104,6 +106,14 @@ def missed_slots_are_dropped(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(schedules, "decide", decide)
 
 
+def early_events_are_not_searched(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(EarlyEvents, "search", AsyncMock(return_value=None))
+
+
+def slots_are_never_skipped(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(schedules, "_is_skipped", AsyncMock(return_value=False))
+
+
 class EventAblation(NamedTuple):
     """A protection to switch off, the words of the verdict, and a seed (three nodes) with it."""
 
@@ -119,6 +129,8 @@ EVENT_ABLATIONS = [
     EventAblation(keys_of_events_are_not_guarded, "a key has two events"),
     EventAblation(positions_of_listens_are_ignored, "an older event has (ended|cancelled)"),
     EventAblation(lanes_have_no_limit, "a lane is too full"),
+    EventAblation(early_events_are_not_searched, "a wait has missed an event"),
+    EventAblation(slots_are_never_skipped, "scheduled runs overlap"),
     EventAblation(batches_go_on_behind_a_listening_run, "has not cancelled a run", 1, steps=STEPS),
     EventAblation(ids_of_slots_are_not_derived, "a slot has two runs", 5, True, STEPS),
     EventAblation(served_slots_are_forgotten, "a slot was served twice", is_long=True),

@@ -47,10 +47,10 @@ class EventCrowd:
     """0 and 1 announce the same functions, 2 to 4 emit, 5 and 6 are other users, 7 and 8 workers.
     9 and 10 are engines, which both serve and follow all partitions."""
 
-    def __init__(self, world: World, rng_of: Callable[[int], Random]) -> None:
+    def __init__(self, world: World, rng_of: Callable[[int], Random], edition: int) -> None:
         self._world = world
         self._rng = rng_of(-1)
-        self.ledger = ledger = EventLedger(lane_limit=self._rng.choice((1, 2)))
+        self.ledger = ledger = EventLedger(edition, lane_limit=self._rng.choice((1, 2)))
         self._posts_max = self._rng.choice((2, 6, 20))
         self._healed = NEVER
         partitions = range(world.founding.partition_count)
@@ -81,14 +81,19 @@ class EventCrowd:
     @contextmanager
     def small_limits(self) -> Iterator[None]:
         """Followers often have to cut a batch or a record's starts, and a dead engine does not
-        keep its runs for most of the plan."""
+        keep its runs for most of the plan. At the end it cancels all programs."""
         of_schedules = _schedules._SETTINGS._replace(lease_ms=1000, keep_ms=100)
         with (
             patch.object(followers_events, "POSTS_MAX", self._posts_max),
             patch.object(_schedules, "_SETTINGS", of_schedules),
             patch.object(deploy, "SETTINGS", deploy.SETTINGS._replace(lease_ms=1000)),
         ):
-            yield
+            try:
+                yield
+            finally:
+                for program in self.everybody:
+                    for fiber in program.fibers:
+                        fiber.cancel()
 
     def end_faults(self) -> None:
         set_clocks_right(self._world)

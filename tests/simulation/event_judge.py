@@ -2,13 +2,14 @@
 
 import json
 from collections import Counter, defaultdict
+from itertools import pairwise
 from typing import NamedTuple
 
 from flo.functions._store.event_records import Event, decode_event
 from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run import Note, RunSummary, Step
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import RunState, StepStatus
+from flo.wire.run_terms import RunState, StepKind, StepStatus
 from tests.simulation import event_ledger as names
 from tests.simulation.event_ledger import NEVER, SLOT_MS, EventLedger, Span
 
@@ -44,6 +45,7 @@ def judge_events(ledger: EventLedger, found: Found) -> None:
     _batches(ledger, found)
     _signals(ledger, found)
     _slots(ledger, found)
+    _overlaps(ledger, found)
 
 
 def _id_of(data: bytes) -> int:
@@ -101,29 +103,39 @@ def _starts(ledger: EventLedger, found: Found, spans: dict[str, Span]) -> None:
 
 
 def _waits(ledger: EventLedger, found: Found, spans: dict[str, Span]) -> None:
-    paid = [each for each in found.events if each.name == names.PAID]
+    places = {start.run: at for at, event in enumerate(found.events) for start in event.starts}
+    has_early_events = ledger.edition == 2
     stored = set()
     for run, each in found.of(names.WAITER).items():
         assert ledger.shown[run] <= set(enumerate(each.steps)), f"a wait has ended twice: {each}"
         is_open = bool(each.steps) and each.steps[-1].status == StepStatus.OPEN
         state = RunState.WAITING if is_open else RunState.COMPLETED
         assert each.summary.state == state, f"a run sleeps on, or has failed: {each}"
-        for step in each.steps:
+        # The events since the run's trigger that none of its waits has got.
+        free = {it.id: it for it in found.events[places[run] :] if it.name == names.PAID}
+        # An early event replaces a stored wait by a later step with the same id.
+        for step in {it.id: it for it in each.steps if it.kind == StepKind.EVENT}.values():
             stored.add(step.id)
             wait = ledger.waits[step.id]
-            matching = [event.id for event in paid if wait.id in (None, _id_of(event.data))]
+            matching = [it.id for it in free.values() if wait.id in (None, _id_of(it.data))]
+            early = [event for event in matching if spans[event].answered < wait.began]
+            due = [event for event in matching if spans[event].began > wait.answered]
             ledger.met[f"wait {StepStatus(step.status).name.lower()}"] += 1
             if step.status == StepStatus.ELAPSED:
                 assert step.ended_ms - step.began_ms >= (wait.ms or NEVER), f"too early: {step}"
-                continue
-            if step.status == StepStatus.DONE:
+                due = []
+            elif step.status == StepStatus.DONE:
                 heard = decode_event(step.output)[0].id
+                is_allowed = free.pop(heard, None) and (has_early_events or heard not in early)
+                assert is_allowed, f"an older event has ended {wait}"
                 assert heard in matching, f"a wait has heard the wrong event: {wait}, {step}"
-                assert spans[heard].answered > wait.began, f"an older event has ended {wait}"
                 matching = matching[: matching.index(heard)]
                 left_ms = step.began_ms + (wait.ms or NEVER) - step.ended_ms
                 ledger.met["event just in time"] += left_ms < _NEAR_MS
-            missed = [event for event in matching if spans[event].began > wait.answered]
+                ledger.met["early event"] += heard in early
+            if has_early_events:
+                due += matching if step.status == StepStatus.OPEN else early
+            missed = [event for event in matching if event in due]
             assert not missed, f"a wait has missed an event: {wait}, {step}, {missed}"
     answered = {step for step, wait in ledger.waits.items() if wait.answered != NEVER}
     assert answered <= stored, "an acknowledged wait is lost"
@@ -221,11 +233,29 @@ def _slots(ledger: EventLedger, found: Found) -> None:
             ledger.met["slot served again after a removal"] += len(starts) - len(set(starts))
             continue
         assert len(starts) == len(set(starts)), "a slot was served twice"
+        skipped = {each.now_ms - each.now_ms % SLOT_MS for each in servings if each.has_skipped}
         before_ms = NEVER
         for each in accepted:
             slot_ms = each.now_ms - each.now_ms % SLOT_MS
             if slot_ms > each.memo.since_ms and len(each.memo.done) < _SERIES_MAX:
-                assert slot_ms in counts, f"the last slot has not run: {each}"
+                assert slot_ms in counts or slot_ms in skipped, f"the last slot has not run: {each}"
             ledger.met["slots missed for an hour"] += slot_ms - before_ms > 3_000_000
             ledger.met["slots gone back an hour"] += 3_000_000 < before_ms - slot_ms < NEVER // 2
             before_ms = slot_ms
+
+
+def _overlaps(ledger: EventLedger, found: Found) -> None:
+    """Edition 2 skips a slot of `TICK` exactly while the previous run has not ended."""
+    servings = [each for each in ledger.servings if each.function == names.TICK]
+    runs = {each.memo.last_ms: each.run for each in servings if each.run is not None}
+    for each in servings:
+        if each.has_skipped:
+            was_open = ledger.completed.get(runs[each.memo.last_ms], NEVER) > each.span.began
+            assert ledger.edition == 2, f"edition 1 has skipped a slot: {each}"
+            assert was_open, f"a slot was skipped after the previous run had ended: {each}"
+            ledger.met["slot skipped"] += 1
+    summaries = [each.summary for each in found.of(names.TICK).values()]
+    for (_, ended_ms), (at_ms, _) in pairwise(
+        sorted((it.created_ms, it.ended_ms) for it in summaries)
+    ):
+        assert ledger.edition == 1 or ended_ms <= at_ms, f"scheduled runs overlap at {at_ms}"

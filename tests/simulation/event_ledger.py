@@ -24,7 +24,7 @@ OPEN, WORK, PAID, STOP = "order.open", "order.work", "paid", "stop"
 IDS = 3
 WAITER, GUARDED, NARROW, BRIEF, CALM = b"waiter", b"guarded", b"narrow", b"brief", b"calm"
 FED, JOB, TICK, TOCK = b"fed", b"job", b"tick", b"tock"
-SERVED = (WAITER, NARROW, BRIEF, JOB)
+SERVED = (WAITER, NARROW, BRIEF, JOB, TICK)
 """No worker takes runs of the others, since only their starts and cancels matter."""
 STARTED_BY = {OPEN: (WAITER, GUARDED, BRIEF), WORK: (NARROW, BRIEF), PAID: (), STOP: (CALM,)}
 WAITS = 3
@@ -52,8 +52,8 @@ terminals:
 )
 
 
-def app_with(lane_limit: int) -> App:
-    app = App()
+def app_with(edition: int, lane_limit: int) -> App:
+    app = App(edition=edition)
 
     async def code(data: dict[str, int] | None = None) -> None:
         """`event_programs` plays the part of the code."""
@@ -109,13 +109,15 @@ class Serving(NamedTuple):
     run: bytes | None
     memo: Memo
     span: Span
+    has_skipped: bool
 
 
 class EventLedger:
-    def __init__(self, lane_limit: int) -> None:
+    def __init__(self, edition: int, lane_limit: int) -> None:
+        self.edition = edition
         self.lane_limit = lane_limit
         self.functions = {
-            name.encode(): each for name, each in app_with(lane_limit).functions.items()
+            name.encode(): each for name, each in app_with(edition, lane_limit).functions.items()
         }
         self.announced: dict[bytes, int] = {}
         """The tick from which on a function or `FLOW` is surely set up."""
@@ -127,6 +129,8 @@ class EventLedger:
         self.signals: dict[bytes, Span] = {}
         self.appends: dict[int, Span] = {}
         self.servings: list[Serving] = []
+        self.completed: dict[bytes, int] = {}
+        """The tick at which the completion of a run was acknowledged."""
         self.shown: defaultdict[bytes, set[tuple[int, Step]]] = defaultdict(set)
         """The ended steps that tasks of a run had, with their numbers."""
         self.births: defaultdict[bytes, set[int]] = defaultdict(set)

@@ -157,27 +157,36 @@ async def remove_schedules(program: Program) -> None:
 
 
 async def work(ledger: EventLedger, partition: int, program: Program) -> None:
-    gateway = program.gateway
+    """It has its own gateway, since waiting for the lock of a shared event index needs a loop."""
+    gateway = program.gateway_of(NAMESPACE)
     served = tuple(wire.Served(each) for each in names.SERVED)
     while True:
         take = wire.RunTake(NAMESPACE, partition, served, b"worker", wait_ms=program.wait_ms)
         with suppress(LostError, ServerError):
             for task in (await gateway.ask(take, partition)).tasks:
-                await _work_on(ledger, program, task)
+                await _work_on(ledger, program, gateway, task)
 
 
-async def _work_on(ledger: EventLedger, program: Program, task: wire.Task) -> None:
+async def _work_on(
+    ledger: EventLedger, program: Program, gateway: Gateway, task: wire.Task
+) -> None:
     ledger.births[task.run].add(task.created_ms)
     ledger.shown[task.run].update(each for each in enumerate(task.steps) if each[1].order)
-    host = SimpleNamespace(gateway=program.gateway, worker=b"worker", uses_markers=False)
-    journal, rng = Journal(cast("Host", host), task), program.rng
+    host = SimpleNamespace(gateway=gateway, worker=b"worker", uses_markers=False)
+    function, rng = ledger.functions[task.function], program.rng
+    journal = Journal(cast("Host", host), task, function._policy, function._rules)
+    journal.load(task.steps)
     step_id = b"%d" % ledger.tick()
-    if task.function == names.WAITER and task.step_count < names.WAITS:
+    if task.function == names.WAITER and _replay_waits(journal):
+        await journal.report(Ending(Next.WAIT))
+    elif task.function == names.WAITER and len(journal.stored) < names.WAITS:
         wanted, ms = rng.choice((None, *range(names.IDS))), rng.choice((None, None, 500, 2000))
         wait = ledger.waits[step_id] = Wait(ledger.tick(), id=wanted, ms=ms)
         listen = encode_listen(listen_of(None if wanted is None else {"id": wanted}))
-        event = names.PAID.encode()
-        journal.add(wire.NewStep(step_id, event, StepKind.EVENT.value, _OPEN, listen, ms))
+        step = wire.NewStep(step_id, names.PAID.encode(), StepKind.EVENT.value, _OPEN, listen, ms)
+        if function._policy.early_events:
+            journal.use_early_events()
+        journal.early.unsearched[journal.add(step)] = None
         await journal.report(Ending(Next.WAIT))
         wait.answered = ledger.tick()
     elif task.function == names.NARROW and not task.step_count:
@@ -186,6 +195,17 @@ async def _work_on(ledger: EventLedger, program: Program, task: wire.Task) -> No
         await journal.report(Ending(Next.WAIT))
     else:
         await journal.report(Ending(Next.COMPLETE, b"null"))
+        ledger.completed[task.run] = ledger.tick()
+
+
+def _replay_waits(journal: Journal) -> bool:
+    """Returns whether one is still open, because its worker was lost after storing it."""
+    for entry in journal.stored.values():
+        if entry.step.status == _OPEN:
+            journal.early.unsearched[entry] = None
+        else:
+            journal.early.take(entry.step.output)
+    return bool(journal.early.unsearched)
 
 
 # --- engines ---
@@ -253,11 +273,12 @@ async def _serve_schedule(ledger: EventLedger, program: Program, turn: Work) -> 
 
     gateway = program.gateway_of(NAMESPACE)
     gateway.now_ms = now_ms
-    report = await schedules.serve(turn._replace(gateway=gateway))
     span = Span(ledger.tick())
+    report = await schedules.serve(turn._replace(gateway=gateway))
     if report.memo is not None:
         function, memo = turn.task.function.removeprefix(SCHEDULE), Memo.decode(report.memo)
         run = next((each.run for each in report.posts if isinstance(each, wire.RunStart)), None)
-        ledger.servings.append(Serving(function, readings[0], run, memo, span))
+        has_skipped = memo.skipped > Memo.decode(turn.task.memo or turn.task.input).skipped
+        ledger.servings.append(Serving(function, readings[0], run, memo, span, has_skipped))
     await turn.gateway.write(report, slot_of_id(report.run))
     span.answered = ledger.tick()

@@ -68,6 +68,11 @@ class Plan:
     """It is for `MemberRun`."""
 
     @property
+    def edition(self) -> int:
+        """Of the app in a plan with events."""
+        return 1 if self.seed % 4 == 3 else 2
+
+    @property
     def has_posts(self) -> bool:
         return self.has_runs or self.has_events or self.has_backups or self.has_members
 

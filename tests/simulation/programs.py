@@ -6,6 +6,8 @@ what the coroutine awaits to the simulated cluster, and resumes it with the answ
 
 from __future__ import annotations
 
+from asyncio import CancelledError
+from contextlib import suppress
 from types import coroutine
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
 
@@ -87,6 +89,7 @@ class Program:
         self.world.faults["program died"] += 1
         for fiber in self.fibers:
             fiber.hang_up()
+            fiber.cancel()
         self._start()
 
     # --- for its coroutines ---
@@ -164,6 +167,12 @@ class Fiber(Client[Call]):
     def is_blocked_for(self, seconds: float) -> bool:
         is_blocked = bool(self.waits_at and self.call and self.call.wait_ms)
         return is_blocked and self.world.clock.now - self._sent_at > seconds
+
+    def cancel(self) -> None:
+        """Unwinds the coroutine, which the garbage collector cannot do in an async generator."""
+        if self._coroutine is not None and self._coroutine.cr_suspended:
+            with suppress(CancelledError):
+                self._coroutine.throw(CancelledError())
 
     def hang_up(self) -> None:
         if self.waits_at and self._hang_up is not None:

@@ -22,10 +22,12 @@ AT_LEAST = {
     "wait done": 3,
     "wait elapsed": 3,
     "wait open": 3,
+    "early event": 3,
     "lane full": 3,
     "batch": 8,
     "signal in time": 3,
     "slot": 10,
+    "slot skipped": 3,
     "follower overtaken": 15,
     "program died": 5,
     "program hung": 5,
@@ -64,6 +66,13 @@ def test_fixed_seeds_meet_every_case(seeds, wanted) -> None:
 @pytest.mark.parametrize("size", SIZES)
 def test_fresh_or_named_seed(size: int, fresh_or_named_seed: int) -> None:
     run(plan_of(fresh_or_named_seed, size, has_events=True))
+
+
+def test_a_seed_of_edition_1() -> None:
+    ledger = run(plan_of(3, 3, has_events=True)).crowd.events.ledger
+    assert ledger.edition == 1
+    assert ledger.met["wait done"]
+    assert ledger.met["slot"]
 
 
 def test_stored_plan_replays_exactly() -> None:

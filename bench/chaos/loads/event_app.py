@@ -46,7 +46,7 @@ async def enter(ctx: Context, line: dict[str, str]) -> str:
 
 
 class Shop:
-    """The app for one cluster: the name of a function decides its partition."""
+    """The apps for one cluster: the name of a function decides its partition."""
 
     def __init__(self, namespace: str, partitions: int, interval_s: int) -> None:
         self.interval_ms = 1000 * interval_s
@@ -54,25 +54,33 @@ class Shop:
         tickers = _in_each_partition("tick", namespace, partitions)[::2]
         self.scheduled = [*tickers, "@workflow/beat"]
         self.workflows = _workflows(self.interval_ms)
-        self.app = app = App("chaos-events")
+        app, edition_1 = App("chaos-events", edition=2), App("chaos-events-edition-1", edition=1)
+        self.apps = app, edition_1
         for name in self.reactors:
-            self._add_reactor(name)
-        for name in tickers:
-            self._add_ticker(name)
+            self._add_reactor(app, name)
+        for at, name in enumerate(tickers):
+            self._add_ticker(edition_1 if at == 1 else app, name)
         app.function(on="order.*", key="lane", concurrency=LANE_PLACES, **_BRIEF)(pack)
         app.function(**sturdy())(enter)
-        self.collect = app.function(spread=True, **sturdy())(collect)
+        self.collectors = (
+            app.function(spread=True, **sturdy())(collect),
+            edition_1.function(name="collect-edition-1", spread=True, **sturdy())(collect),
+        )
         self.hold = app.function(cancel_on={"withdrawn": "id"}, **sturdy())(hold)
-        self.functions = {*app.functions, *(f"@workflow/{name}" for name in self.workflows)}
+        self.functions = {
+            *app.functions,
+            *edition_1.functions,
+            *(f"@workflow/{name}" for name in self.workflows),
+        }
         """Those whose runs end."""
 
-    def _add_reactor(self, name: str) -> None:
-        @self.app.function(name=name, on="order.placed", **_BRIEF)
+    def _add_reactor(self, app: App, name: str) -> None:
+        @app.function(name=name, on="order.placed", **_BRIEF)
         async def react(ctx: Context, order: dict[str, str]) -> None:
             _write(ctx, name, order["id"])
 
-    def _add_ticker(self, name: str) -> None:
-        @self.app.function(name=name, every=self.interval_ms / 1000, **_BRIEF)
+    def _add_ticker(self, app: App, name: str) -> None:
+        @app.function(name=name, every=self.interval_ms / 1000, **_BRIEF)
         async def tick(ctx: Context) -> None:
             _write(ctx, name, ctx.run_id)
 
@@ -114,4 +122,4 @@ start: {_enter("@workflow/beat", "$.flo.run_id")}
 
 
 if __name__ == "__main__":
-    main(Shop(Reach.inherited().namespace, *map(int, sys.argv[1:])).app)
+    main(*Shop(Reach.inherited().namespace, *map(int, sys.argv[1:])).apps)

@@ -96,7 +96,7 @@ class Customers:
 
     async def pay(self, key: str) -> None:
         """Two runs wait for the same event, which comes between two that they must not get."""
-        runs = [await self._start(self._shop.collect, key, f"{key}{each}") for each in "ab"]
+        runs = [await self._start(each, key, key) for each in self._shop.collectors]
         for run in runs:
             while not (await self._calls.insist(partial(_status, run))).waits:
                 await asyncio.sleep(_POLL_S)

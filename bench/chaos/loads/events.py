@@ -121,7 +121,8 @@ class Events(Load):
     async def _deploy(self, client: FloClient) -> None:
         if self.scene.cluster.clocks is not None:  # They may leap beyond the usual seven days.
             await client.stream.create(_EVENTS, StreamCreateOptions(max_age_seconds=_CENTURY_S))
-        await client.new_worker(self._shop.app).announce()
+        for app in self._shop.apps:
+            await client.new_worker(app).announce()
         for name, text in self._shop.workflows.items():
             await client.workflow.create(name, text)
 

@@ -17,7 +17,8 @@ TARGETS = tuple(f"effects-{number}" for number in range(6))
 _STEP_S = 0.05
 _TIME_OUTS_MAX = 3
 
-app = App("chaos-runs")
+app = App("chaos-runs", edition=2)
+app_edition_1 = App("chaos-runs-edition-1", edition=1)
 
 
 def target_of(key: str) -> str:
@@ -38,8 +39,7 @@ async def job(key: str) -> str:
     return await draw(key, "job")
 
 
-@app.function(**sturdy())
-async def flow(ctx: Context, key: str) -> Result:
+async def _flow(ctx: Context, key: str) -> Result:
     """Returns everything that it has learned, and has posted each piece when it learned it."""
     result = Result([], [], 0)
 
@@ -64,10 +64,14 @@ async def flow(ctx: Context, key: str) -> Result:
             note(result.received, message)
 
 
+flow = app.function(name="flow", **sturdy())(_flow)
+flow_edition_1 = app_edition_1.function(name="flow-edition-1", **sturdy())(_flow)
+
+
 @app.function(**sturdy(keep_s=60))
 async def ping() -> None:
     """Shows that runs end."""
 
 
 if __name__ == "__main__":
-    main(app)
+    main(app, app_edition_1)

@@ -29,19 +29,21 @@ class Options(TypedDict):
     """Of a function."""
 
     attempts: int
+    backoff: tuple[int, int]
     lease: int
     keep: int
 
 
 def sturdy(keep_s: int = KEEP_S) -> Options:
-    """For a function whose runs outlast any number of faults."""
-    return {"attempts": 1000, "lease": LEASE_S, "keep": keep_s}
+    """For a function whose runs outlast any number of faults. The backoff after crashes stays
+    short, since every run has to end soon after the last fault."""
+    return {"attempts": 1000, "backoff": (1, LEASE_S), "lease": LEASE_S, "keep": keep_s}
 
 
-def main(app: App) -> None:
-    """Serves the app until the process is killed, or the harness has ended."""
+def main(*apps: App) -> None:
+    """Serves the apps until the process is killed, or the harness has ended."""
     attach()
-    asyncio.run(serve(Reach.inherited().client(), app))
+    asyncio.run(serve(Reach.inherited().client(), *apps))
 
 
 def attach() -> str:
@@ -69,13 +71,17 @@ def _line() -> socket.socket:
     return socket.socket(fileno=os.dup(_HARNESS))
 
 
-async def serve(client: FloClient, app: App, *, stops_on_signal: bool = False) -> None:
-    """Connects the client, and works."""
+async def serve(client: FloClient, *apps: App, stops_on_signal: bool = False) -> None:
+    """Connects the client, and runs a worker for each app."""
     while True:
         try:
             await client.connect()
             break
         except FloError:  # It may begin while all nodes are down.
             await asyncio.sleep(_AGAIN_S)
-    async with client.new_worker(app, concurrency=8) as worker:
-        await (worker.run() if stops_on_signal else worker.start())
+
+    async def work(app: App) -> None:
+        async with client.new_worker(app, concurrency=8) as worker:
+            await (worker.run() if stops_on_signal else worker.start())
+
+    await asyncio.gather(*map(work, apps))

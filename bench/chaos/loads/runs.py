@@ -22,7 +22,7 @@ from bench.chaos.load import Load, Scene
 from bench.chaos.loads import run_app
 from bench.chaos.loads.callers import open_callers
 from bench.chaos.loads.deploys import Deploys
-from bench.chaos.loads.run_app import TARGETS, app, flow, job, ping
+from bench.chaos.loads.run_app import TARGETS, app, flow, flow_edition_1, job, ping
 from bench.chaos.loads.run_calls import Calls, Stories, Tail
 from bench.chaos.loads.run_remains import check_unused, read_copies, wait_for_posts
 from bench.chaos.loads.run_worker import KEEP_S
@@ -33,6 +33,7 @@ from bench.chaos.waiting import EXPECTED, eventually
 from flo import ConflictError, FloClient, NotFoundError
 
 _CUSTOMERS = 24
+_EDITION_1_EVERY = 4
 _PAUSE_S = 6.0
 """Between two runs of a customer, on average."""
 _WORD_S = 0.8
@@ -120,9 +121,10 @@ class Runs(Load):
         """The story of one run."""
         account = RunAccount(key, began_s=self._right_s())
         self._accounts.append(account)
+        function = flow if len(self._accounts) % _EDITION_1_EVERY else flow_edition_1
 
         async def start(client: FloClient) -> str:
-            run = await client.start(flow, key, key=key)
+            run = await client.start(function, key, key=key)
             account.created += not run.existed
             return run.id
 
@@ -131,7 +133,7 @@ class Runs(Load):
                 await client.runs.get(await start(client)).send("word", CLOSING)
 
         async def result(client: FloClient) -> Result:
-            return await client.runs.get(await start(client), flow).result(timeout="3s")
+            return await client.runs.get(await start(client), function).result(timeout="3s")
 
         run_id = await self._calls.insist(start)
         for number in range(self.rng.randrange(4)):
@@ -206,7 +208,8 @@ class Runs(Load):
 
     def _judge_files(self) -> list[tuple[str, str]]:
         cluster, functions = self.scene.cluster, (flow.name, job.name)
-        copies = read_copies(cluster, functions, TARGETS)
+        counts_as = {flow.name: flow.name, flow_edition_1.name: flow.name, job.name: job.name}
+        copies = read_copies(cluster, counts_as, TARGETS)
         if not copies:
             return []
         latest_s = time.time() + (0 if cluster.clocks is None else cluster.clocks.furthest_s)
@@ -215,7 +218,7 @@ class Runs(Load):
         replicas = [
             (
                 each.partition,
-                [(run.function, json.loads(run.input), run.state) for run in each.runs],
+                [(counts_as[run.function], json.loads(run.input), run.state) for run in each.runs],
             )
             for each in copies
         ]
