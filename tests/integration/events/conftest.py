@@ -1,3 +1,3 @@
-from tests.integration.functions.conftest import app, client, node
+from tests.integration.functions.conftest import app, client, edition, node
 
-__all__ = ["app", "client", "node"]
+__all__ = ["app", "client", "edition", "node"]

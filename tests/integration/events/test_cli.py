@@ -8,7 +8,7 @@ from tests.integration.cli.conftest import Live
 
 
 def test_events_are_emitted_and_listed(flo_cluster):
-    live, app = Live(flo_cluster.endpoints), App()
+    live, app = Live(flo_cluster.endpoints), App(edition=2)
     assert live.json("event", "ls") == {"events": [], "more": False}
     app.function(name="fulfil", on="order.*")(lambda order: None)
     with FloClient(flo_cluster.endpoints, namespace=live.namespace) as client:

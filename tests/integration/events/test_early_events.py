@@ -15,11 +15,6 @@ from flo.wire.messages.stream import StreamAppend, StreamItem, StreamTrim
 from tests.integration.functions.kit import PATIENCE_S, in_state, seen
 
 
-@pytest.fixture
-def app():
-    return App(edition=2)
-
-
 async def emit(client, name, *values):
     return [await client.emit(name, each) for each in values]
 
@@ -136,7 +131,7 @@ async def test_an_event_just_before_the_wait_is_stored_comes_first(
 @pytest.mark.parametrize(("before", "result"), [(False, [1, 1, 2]), (True, [1, 2, 3])])
 async def test_stored_waits_keep_their_rule_when_the_option_changes(node, client, before, result):
     def app_with(early_events):
-        app = App()
+        app = App(edition=2)
 
         @app.function(name="f", early_events=early_events)
         async def f(ctx: Context) -> list:

@@ -12,10 +12,11 @@ from cluster.testing import ClockedNode
 from flo import App, Context, FloError, NonRetryableError, StepError
 from flo.functions._history.reasons import reasons
 from flo.functions._store import system_keys as _system
-from flo.wire.messages.run import FunctionDefine, RunGet, RunStart
+from flo.wire.messages.run import FunctionDefine, FunctionList, RunGet, RunStart
 from flo.wire.messages.run_ids import parse_id
 from flo.wire.messages.stream import StreamAppend
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
+from tests.support.editions import both_editions
 
 
 @dataclass
@@ -32,8 +33,9 @@ async def stored(client):
     return [json.loads(each.payload) for each in (await client.stream.read("@events")).records]
 
 
+@both_editions
 async def test_an_event_starts_each_function_that_it_fits_once(node, client, app):
-    @app.function(on=["order.placed", "order.*"])
+    @app.function(on=["order.placed", "order.*"], backoff=0)
     async def fulfil(order: Order) -> int:
         return order.amount
 
@@ -67,7 +69,7 @@ async def test_a_key_is_kept_for_a_day_and_a_record_for_a_week(node, client):
 
 async def test_a_worker_withdraws_what_its_function_has_lost(client):
     async def announce(**options):
-        app = App()
+        app = App(edition=2)
         app.function(name="f", **options)(lambda: None)
         await client.new_worker(app).announce()
 
@@ -81,7 +83,8 @@ async def test_a_worker_withdraws_what_its_function_has_lost(client):
     assert (await client.emit("b")).runs == {}
 
 
-async def test_a_plain_function_needs_no_new_request(client, app, monkeypatch):
+@pytest.mark.parametrize(("edition", "owner_check"), [(1, []), (2, [FunctionList])])
+async def test_a_plain_function_needs_no_new_request(client, app, monkeypatch, owner_check):
     plain, gateway, sent = app.function(name="f")(lambda: None), client.runs._gateway, []
     for name in ("ask", "write"):
         real = getattr(gateway, name)
@@ -89,7 +92,7 @@ async def test_a_plain_function_needs_no_new_request(client, app, monkeypatch):
     await client.new_worker(app).announce()
     await client.start(plain)
     await client.start("f")
-    assert list(map(type, sent)) == [FunctionDefine, RunStart, RunStart]
+    assert list(map(type, sent)) == [*owner_check, FunctionDefine, RunStart, RunStart]
 
 
 async def test_a_refused_emit_puts_no_mark_on_later_starts(client, app, monkeypatch):
@@ -155,6 +158,7 @@ async def test_waits_end_with_the_first_match_or_fail_on_another_type(node, clie
     assert await run.result(PATIENCE_S) == [1, True]
 
 
+@both_editions
 async def test_a_run_emits_once_and_misses_no_quick_answer(node, client, app):
     failures = [RuntimeError("crash")]
 
@@ -299,6 +303,7 @@ async def test_namespaces_have_their_own_events(node, client, app):
     assert [len(await node.client(name).runs.list()) for name in ("a/b", "c")] == [1, 0]
 
 
+@both_editions
 async def test_a_wait_before_a_checkpoint_hears_what_the_next_step_causes(node, client, app):
     async def cause() -> None:
         await client.emit("answer", 5)
@@ -319,6 +324,7 @@ async def test_a_wait_before_a_checkpoint_hears_what_the_next_step_causes(node, 
     assert await client.call(ask, timeout=PATIENCE_S) == 6
 
 
+@both_editions
 async def test_a_stopping_worker_stores_no_emit_without_its_wait(node, client, app):
     @app.function
     async def ask(ctx: Context) -> None:

@@ -37,7 +37,7 @@ def quick(monkeypatch):
 
 
 def seeing(app=None, **options):
-    app = app or App()
+    app = app or App(edition=2)
 
     @app.projection(**{"on": "order.*", "initial": Seen} | options)
     def seen(state: Seen, event: Event) -> Seen:
@@ -112,7 +112,7 @@ async def test_events_outlast_their_week_once_there_is_a_projection(node, client
 
 
 async def test_a_failing_event_stops_it_and_is_neither_skipped_nor_half_applied(client):
-    app, mended = App(), []
+    app, mended = App(edition=2), []
 
     @app.projection(on="order.*", initial=list)
     async def seen(state, event):
@@ -139,7 +139,7 @@ async def test_a_failing_event_stops_it_and_is_neither_skipped_nor_half_applied(
     ids=["none", "no JSON", "large"],
 )
 async def test_a_state_that_cannot_be_stored_stops_it_at_its_event(client, spoilt, said):
-    app = App()
+    app = App(edition=2)
     last = app.projection(on="order.*", initial=int, name="last")(
         lambda _, event: event.data if event.data < 5 else spoilt
     )
@@ -150,7 +150,7 @@ async def test_a_state_that_cannot_be_stored_stops_it_at_its_event(client, spoil
 
 
 async def test_code_that_runs_again_gets_the_events_as_they_are_stored(client):
-    app, mailed, failures = App(), [], [OSError()]
+    app, mailed, failures = App(edition=2), [], [OSError()]
 
     @app.projection(on="order.*", initial=dict)
     def cart(state, event):
@@ -178,7 +178,7 @@ async def test_code_that_runs_again_gets_the_events_as_they_are_stored(client):
 
 async def test_async_code_that_only_computes_lets_the_worker_renew_its_lease(client, monkeypatch):
     monkeypatch.setattr("flo.functions._runtime.projection_fold._TURN_S", 0)
-    app, turns = App(), []
+    app, turns = App(edition=2), []
 
     @app.projection(on="order.*", initial=list)
     async def seen(state, event):
@@ -198,7 +198,7 @@ async def test_a_key_may_have_a_nul(client):
 
 
 async def test_more_states_than_a_commit_holds(client):
-    app = App()
+    app = App(edition=2)
     wide = app.projection(on="order.*", initial=str, key="who", name="wide")(
         lambda state, event: state + "x" * event.data["size"]
     )
@@ -214,7 +214,7 @@ async def test_more_states_than_a_commit_holds(client):
 
 
 async def test_a_stop_lets_an_external_handler_finish_and_repeats_nothing(client):
-    app, seen, began, go_on = App(), [], asyncio.Event(), asyncio.Event()
+    app, seen, began, go_on = App(edition=2), [], asyncio.Event(), asyncio.Event()
 
     @app.projection(on="order.*")
     async def mail(event: Event) -> None:
@@ -238,7 +238,7 @@ async def test_a_stop_lets_an_external_handler_finish_and_repeats_nothing(client
 
 
 async def test_a_new_version_builds_anew_while_the_old_worker_stands_by(client):
-    (old, seen), new = seeing(), App()
+    (old, seen), new = seeing(), App(edition=2)
     count = new.projection(on="order.*", initial=int, name="seen", version=2)(lambda n, _: n + 1)
     await append(client, {"n": 1}, {"n": 2})
     async with working(client, old):
@@ -309,7 +309,7 @@ def insist_eagerly(call, insist=runner.insist):
 )
 def test_a_wrong_definition_is_refused(options, code, said):
     with pytest.raises(ValidationError, match=said):
-        App().projection(**{"on": "a", "name": "p"} | options)(code)
+        App(edition=2).projection(**{"on": "a", "name": "p"} | options)(code)
 
 
 async def test_wrong_calls_are_refused(client):

@@ -18,5 +18,10 @@ async def client(node: ClockedNode) -> FloClient:
 
 
 @pytest.fixture
-def app() -> App:
-    return App()
+def edition() -> int:
+    return 2
+
+
+@pytest.fixture
+def app(edition: int) -> App:
+    return App(edition=edition)

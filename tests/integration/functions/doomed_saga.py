@@ -8,7 +8,7 @@ from pathlib import Path
 
 from flo import App, Context, FloClient, NonRetryableError
 
-app = App()
+app = App(edition=2)
 
 
 async def note(file: str, line: str) -> None:

@@ -12,7 +12,7 @@ from flo.functions._store.gateway import Gateway
 from flo.wire.messages.run import RunReport
 from flo.wire.run_terms import Next
 
-poison = App()
+poison = App(edition=2)
 
 
 @poison.function(attempts=3)

@@ -24,7 +24,7 @@ async def test_a_lifespan_surrounds_all_runs_of_a_worker(client):
         yield "pool"
         order.append("close")
 
-    app = App(lifespan=lifespan)
+    app = App(lifespan=lifespan, edition=2)
 
     @app.function
     async def job():
@@ -48,7 +48,7 @@ async def test_a_worker_whose_lifespan_fails_takes_nothing(client):
         raise OSError("no database")
         yield
 
-    app = App(lifespan=lifespan)
+    app = App(lifespan=lifespan, edition=2)
     run = await client.start(app.function(name="job")(lambda: None))
     with pytest.raises(OSError, match="no database"):
         await client.new_worker(app).start()

@@ -82,7 +82,7 @@ EARLY = "from {} import app\n@app.function\ndef early(): pass\n"
 @pytest.mark.parametrize(
     "modules",
     [
-        {"own": "import flo\napp = flo.App()\nimport jobs", "jobs": EARLY.format("own")},
+        {"own": "import flo\napp = flo.App(edition=2)\nimport jobs", "jobs": EARLY.format("own")},
         {"own": EARLY.format("background")},
     ],
     ids=["makes the app", "imports the app"],

@@ -9,6 +9,7 @@ from flo import App, Context, RequestTimeoutError, StepError, WaitTimeoutError
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.run import RunGet, RunReport
 from tests.integration.functions.kit import error_of, in_state, seen
+from tests.support.editions import both_editions
 from tests.support.waiting import until
 
 
@@ -16,6 +17,7 @@ async def same(value):
     return value
 
 
+@both_editions
 async def test_a_year_passes_and_replays_see_the_same(node, client, app):
     replays, cleaned = [], []
 
@@ -43,6 +45,7 @@ async def test_a_year_passes_and_replays_see_the_same(node, client, app):
     assert (len(replays), len(set(replays)), cleaned) == (13, 1, [1])
 
 
+@both_editions
 async def test_a_failed_step_sleeps_between_tries_and_a_retry_goes_on_there(node, client, app):
     calls = []
 
@@ -52,7 +55,7 @@ async def test_a_failed_step_sleeps_between_tries_and_a_retry_goes_on_there(node
             raise OSError("down")
         return 7
 
-    @app.function(backoff="1h")
+    @app.function(attempts=3, backoff="1h")
     async def flow(ctx: Context) -> int:
         await ctx.step(calls.append, "first")
         return await ctx.step(flaky)
@@ -69,8 +72,9 @@ async def test_a_failed_step_sleeps_between_tries_and_a_retry_goes_on_there(node
     assert (await run.result(), calls) == (7, ["first", *["flaky"] * 5])
 
 
+@both_editions
 async def test_failed_waits_can_be_caught(node, client, app):
-    absent = App("other").function(same)
+    absent = App("other", edition=2).function(same)
 
     @app.function
     async def flow(ctx: Context) -> list[tuple[bool, str]]:
@@ -108,6 +112,7 @@ async def test_a_parent_is_not_woken_for_each_child(node, client, app):
         assert (await run.status()).attempt <= tasks
 
 
+@both_editions
 async def test_a_failed_child_cancels_the_others_of_its_map(node, client, app):
     @app.function(attempts=1)
     async def child(ctx: Context, number: int) -> None:
@@ -229,8 +234,9 @@ async def test_a_checkpoint_reads_the_run_only_while_a_wait_is_open(node, client
     assert counts[3] > 0
 
 
-async def test_a_new_version_adds_moves_and_drops_steps(node, client, app, caplog):
-    new = App()
+@both_editions
+async def test_a_new_version_adds_moves_and_drops_steps(node, client, app, edition, caplog):
+    new = App(edition=edition)
 
     @app.function(name="flow")
     async def before(ctx: Context) -> None:
@@ -248,6 +254,11 @@ async def test_a_new_version_adds_moves_and_drops_steps(node, client, app, caplo
         await in_state(run, "waiting")
     node.serve(new)
     await run.send("go")
+    if edition == 2:
+        # The other arguments of c, the new step before a, and the other arguments of a.
+        for number, reason in (2, "other arguments"), (0, "step:d#1"), (0, "other arguments"):
+            await seen(run, lambda it, reason=reason: reason in (it.status.blocked or ""))
+            await run.accept(number)
     assert await client.runs.get(run.id, after).result() == [1, "old", "new", "old"]
     assert "did not ask for 1 of its stored steps, such as 'step:b#1'" in caplog.text
 

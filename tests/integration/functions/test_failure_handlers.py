@@ -81,7 +81,7 @@ async def test_a_search_finds_what_a_worker_without_the_handler_has_failed(
     node, client, app, alert, monkeypatch
 ):
     monkeypatch.setattr(failure_handlers, "ITEMS_MAX", 2)
-    old = App()
+    old = App(edition=2)
     old.function(name="job", attempts=1, spread=False)(lambda: 1 / 0)
     job = app.function(name="job", attempts=1, on_failure=alert)(lambda: 1 / 0)
     node.serve(old)

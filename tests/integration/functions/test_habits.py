@@ -157,7 +157,7 @@ async def test_new_code_may_write_another_key_first(app):
 
 @pytest.mark.parametrize("name", ["awaiting", "blocking"])
 async def test_a_loop_that_catches_everything_does_not_spin(node, client, caplog, name):
-    app, rounds = App(), list(range(200_000))
+    app, rounds = App(edition=2), list(range(200_000))
 
     @app.function
     async def awaiting(ctx: Context) -> None:

@@ -21,6 +21,7 @@ from flo import (
 from flo.functions._runtime import presence as _presence
 from flo.functions._store import leases
 from tests.integration.functions.kit import error_of, in_state
+from tests.support.editions import both_editions
 from tests.support.waiting import until
 
 
@@ -34,6 +35,7 @@ async def double(order: Order) -> Order:
     return Order(order.id, 2 * order.amount)
 
 
+@both_editions
 async def test_a_key_is_one_run_however_the_function_is_named(node, client, app):
     job = app.function(spread=True)(double)
     first = await client.start(job, Order("7", 1), key="k")
@@ -48,8 +50,9 @@ async def test_a_key_is_one_run_however_the_function_is_named(node, client, app)
         await first.send("late")
 
 
-async def test_bad_input_is_told_to_the_caller(node, client, app):
-    job = app.function(double)
+@pytest.mark.parametrize(("edition", "attempts"), [(1, 1), (2, 20)])
+async def test_bad_input_is_told_to_the_caller(node, client, app, attempts):
+    job = app.function(backoff=0)(double)
     no_json = app.function(name="no_json")(lambda: {"a": [object()]})
     large = app.function(name="large")(lambda: "x" * (1 << 20))
     with pytest.raises(NotFoundError, match="'double' is not defined"):
@@ -67,12 +70,13 @@ async def test_bad_input_is_told_to_the_caller(node, client, app):
     await client.call(job, Order("7", 1))
     run = await client.start("double", {"id": "7"})
     assert "$.amount: this field of Order is missing" in await error_of(run)
-    assert (await run.status()).attempt == 1
+    assert (await run.status()).attempt == attempts
     assert "$.a[0]: expected plain JSON" in await error_of(await client.start(no_json))
     assert "1048578 bytes: at most 1048576" in await error_of(await client.start(large))
 
 
-async def test_each_kind_of_failure_uses_its_attempts(node, client, app):
+@pytest.mark.parametrize(("edition", "default"), [(1, 3), (2, 20)])
+async def test_each_kind_of_failure_uses_its_attempts(node, client, app, default):
     async def hangs():
         await asyncio.Event().wait()
 
@@ -83,11 +87,11 @@ async def test_each_kind_of_failure_uses_its_attempts(node, client, app):
         raise NonRetryableError("no")
 
     cases = [
-        (lambda: 1 / 0, "ZeroDivisionError", 3),
-        (lambda: next(iter(())), "StopIteration", 3),
-        (lambda: sys.exit(3), "SystemExit: 3", 3),
-        (hangs, "timeout of 0.01 s", 3),
-        (cancels, "CancelledError", 3),
+        (lambda: 1 / 0, "ZeroDivisionError", default),
+        (lambda: next(iter(())), "StopIteration", default),
+        (lambda: sys.exit(3), "SystemExit: 3", default),
+        (hangs, "timeout of 0.01 s", default),
+        (cancels, "CancelledError", default),
         (refuses, "NonRetryableError: no", 1),
     ]
     for code, text, _ in cases:
@@ -220,13 +224,13 @@ async def test_a_bad_label_is_refused_in_plain_words(client):
 
 async def test_a_worker_says_once_what_its_code_lacks(node, client, app, caplog, monkeypatch):
     monkeypatch.setattr(_presence, "WARN_EVERY_S", 0.01)
-    new = App()
+    new = App(edition=2)
     app.function(name="job")(lambda: "old")
     runs = [
         await client.start(new.function(name="job", version=2)(lambda: "new")),
         await client.start(new.function(name="other")(lambda: "new")),
     ]
-    await client.start(App("foreign").function(name="foreign")(lambda: None))
+    await client.start(App("foreign", edition=2).function(name="foreign")(lambda: None))
     node.serve(app)
     await until(lambda: "version 2 of 'job'" in caplog.text and "'other'" in caplog.text)
     await node.clock.advance("1h")
@@ -263,6 +267,7 @@ async def test_the_outbox_of_a_transaction_leaves_only_with_its_commit(node, cli
     assert [r.payload for r in (await client.stream.read("events")).records] == [b'{"a":1}']
 
 
+@both_editions
 async def test_a_blocking_program_has_it_all(node, app):
     job, threads = app.function(double), set()
 

@@ -471,7 +471,7 @@ OLD_WORKER = """
 import asyncio, sys
 import flo
 
-app = flo.App("shop")
+app = flo.App("shop")  # no edition: 0.12 has none
 
 async def charge(what: str) -> str:
     raise AssertionError("a stored step runs again")

@@ -122,7 +122,7 @@ async def test_of_workers_that_start_at_once_the_higher_one_wins(client) -> None
 
 
 async def test_a_late_schedule_of_the_replaced_version_is_withdrawn(client) -> None:
-    gateway, app = client.runs._gateway, App("shop")
+    gateway, app = client.runs._gateway, App("shop", edition=2)
     app.function(name="clean", version=3)(lambda: None)
     await client.new_worker(release(2)).announce()
     owner = ownership.Ownership(gateway, app.functions.values(), b"third")
@@ -134,8 +134,8 @@ async def test_a_late_schedule_of_the_replaced_version_is_withdrawn(client) -> N
     keeping.cancel()
 
 
-async def test_another_app_is_an_error_and_waits_for_the_name(client, caplog) -> None:
-    async with client.new_worker(release(1, "media")) as media:
+async def test_in_edition_1_another_app_is_an_error_and_waits_for_the_name(client, caplog) -> None:
+    async with client.new_worker(release(1, "media", edition=1)) as media:
         async with serving(client, release(2)) as shop:
             await media.announce()
             assert await stored(client) == SECOND
@@ -148,7 +148,7 @@ async def test_another_app_is_an_error_and_waits_for_the_name(client, caplog) ->
 
 @pytest.mark.parametrize("how", ["announce", "start", "endpoint"])
 async def test_edition_2_refuses_the_name_of_a_live_app(client, how) -> None:
-    media = release(1, "media", edition=2)
+    media = release(1, "media")
     for number in range(8):
         media.function(name=f"other{number}")(lambda: None)
     begin = {
@@ -167,7 +167,7 @@ async def test_edition_2_refuses_the_name_of_a_live_app(client, how) -> None:
 
 
 async def test_the_first_app_takes_its_name_back(client) -> None:
-    async with serving(client, release(2, edition=2)):
+    async with serving(client, release(2)):
         await register(client, "media")
         await overwrite(client, release(1, "media"))
         await becomes(client, SECOND)

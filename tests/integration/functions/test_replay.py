@@ -131,7 +131,7 @@ def _no_tracebacks(caplog):
     caplog.set_level("ERROR", "flo.worker")
 
 
-@pytest.mark.parametrize("edition", [1, pytest.param(2, marks=pytest.mark.long)])
+@pytest.mark.parametrize("edition", [2, pytest.param(1, marks=pytest.mark.long)])
 @pytest.mark.parametrize("turn", ROUNDS)
 async def test_on_a_node(node, client, turn, edition):
     programs, seeds = Programs(turn, edition), range(40 * turn, 40 * turn + 40)

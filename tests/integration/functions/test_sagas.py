@@ -10,6 +10,7 @@ import pytest
 from flo import Context, NonRetryableError
 from tests.integration.functions import doomed_saga
 from tests.integration.functions.kit import PATIENCE_S, error_of, seen
+from tests.support.editions import both_editions
 from tests.support.waiting import until
 
 
@@ -53,7 +54,10 @@ async def test_a_retry_after_a_rollback_begins_anew(node, client, app, from_step
     assert log == ["book", "cancel", "book", "cancel", "book"]
 
 
-async def test_a_cancel_undoes_nothing_and_a_retry_finishes_a_stopped_rollback(node, client, app):
+@pytest.mark.parametrize(("edition", "options"), [(1, {}), (2, {"compensate_on_cancel": False})])
+async def test_a_cancel_undoes_nothing_and_a_retry_finishes_a_stopped_rollback(
+    node, client, app, options
+):
     log = []
 
     async def stubborn():
@@ -61,7 +65,7 @@ async def test_a_cancel_undoes_nothing_and_a_retry_finishes_a_stopped_rollback(n
         if log.count("try") == 1:
             raise OSError("busy")
 
-    @app.function(backoff="1h")
+    @app.function(backoff="1h", **options)
     async def trip(ctx: Context) -> None:
         ctx.compensate(log.append, "first")
         ctx.compensate(stubborn)
@@ -88,6 +92,7 @@ async def test_a_cancel_undoes_nothing_and_a_retry_finishes_a_stopped_rollback(n
     assert names[-5:] == ["rollback", "append", "stubborn", "append", "rolled back"]
 
 
+@both_editions
 async def test_a_timeout_on_the_last_attempt_rolls_back(node, client, app):
     log = []
 

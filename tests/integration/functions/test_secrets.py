@@ -58,9 +58,9 @@ def test_a_wrong_declaration_is_refused():
 
     for secrets, message in ((["a b"], "name has"), (7, "name has"), (map(str, range(65)), "64")):
         with pytest.raises(ValidationError, match=message):
-            App().function(secrets=secrets)(durable)
+            App(edition=2).function(secrets=secrets)(durable)
     with pytest.raises(ValidationError, match="give it `ctx: Context`"):
-        App().function(name="job", secrets=["A"])(lambda: None)
+        App(edition=2).function(name="job", secrets=["A"])(lambda: None)
 
 
 async def test_set_list_and_delete(client):

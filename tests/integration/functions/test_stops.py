@@ -5,18 +5,14 @@ import asyncio
 import pytest
 
 import flo.testing
-from flo import App, Context, KVIncrOptions, RunFailedError, ValidationError
+from flo import Context, KVIncrOptions, RunFailedError, ValidationError
 from flo.functions import blocking
 from tests.integration.functions.hotel import Hotel
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.integration.kit import eventually
 from tests.support.deploys import serve_ready
+from tests.support.editions import both_editions
 from tests.support.waiting import until
-
-
-@pytest.fixture
-def app():
-    return App(edition=2)
 
 
 async def end_of(run):
@@ -218,8 +214,8 @@ def blocking_count(ctx: blocking.Context, numbers: list[int]) -> list[int]:
 
 
 @pytest.mark.parametrize("code", [count, blocking_count])
-async def test_a_run_that_continues_keeps_id_key_and_unread_messages(node, client, code):
-    app = App()
+@both_editions
+async def test_a_run_that_continues_keeps_id_key_and_unread_messages(node, client, app, code):
     function = app.function(code)
     messages = [("add", number) for number in (1, 2, 3, 4, 0)]
     run = await client.start(function, [], key="k")

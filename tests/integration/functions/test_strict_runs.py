@@ -131,7 +131,7 @@ async def test_a_state_comes_back_or_stops_its_projection(node, client, caplog):
 async def test_a_cancelled_call_has_no_error_type_and_unread_messages_are_logged(
     node, client, app, caplog
 ):
-    @App().function
+    @App(edition=2).function
     async def unserved() -> None: ...
 
     @app.function

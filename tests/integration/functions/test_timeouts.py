@@ -166,7 +166,7 @@ async def test_the_marker_of_a_lost_worker_expires(node, client, app, hang):
 
 
 async def test_edition_1_goes_on_and_the_host_counts_the_call(client, app, hang):
-    app, counts = App(), []
+    app, counts = App(edition=1), []
     function = define(app, hang, "job")
     async with serving(client, app) as host:
         host.timed_out.on_new = lambda: counts.append(len(host.timed_out))

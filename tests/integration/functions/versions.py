@@ -11,7 +11,7 @@ FIRST = {"version": 1, "on": {"old"}, "schedules": 0}
 SECOND = {"version": 2, "on": {"new"}, "schedules": 1}
 
 
-def release(version: int, name: str = "shop", edition: int = 1, **options) -> App:
+def release(version: int, name: str = "shop", edition: int = 2, **options) -> App:
     app = App(name, edition=edition)
     causes = {"on": "new", "every": "0 3 29 2 *"} if version == 2 else {"on": "old"}
     app.function(name="clean", version=version, **causes, **options)(lambda: name)

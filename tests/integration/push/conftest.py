@@ -17,8 +17,13 @@ async def client(node):
 
 
 @pytest.fixture
-def app():
-    return App()
+def edition():
+    return 2
+
+
+@pytest.fixture
+def app(edition):
+    return App(edition=edition)
 
 
 @pytest.fixture

@@ -15,6 +15,7 @@ from flo.functions._store import push as _pushing
 from flo.functions._store import secrets as _secrets
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.integration.push.kit import KEY
+from tests.support.editions import both_editions
 from tests.support.waiting import until
 
 
@@ -22,6 +23,7 @@ def set_key(client, key=KEY):
     return _secrets.put(client.runs._gateway, _pushing.SIGNING_KEY, key, None)
 
 
+@both_editions
 async def test_all_of_a_durable_function_works(node, client, app, port):
     steps = []
 
@@ -160,7 +162,7 @@ async def test_only_a_signed_call_for_a_present_task_runs_code(client, app, port
 async def test_older_code_at_the_url_refuses_the_run(client, app, port, name, lack):
     app.function(name="job", version=2, attempts=1)(lambda: "new")
     await client.new_endpoint(app, url=port.url, unsigned=True).announce()
-    older = App()
+    older = App(edition=2)
     older.function(name=name)(lambda: "old")
     async with port.serving(client.new_endpoint(older, url=port.url, unsigned=True)):
         assert lack in await error_of(await client.start("job"))
@@ -168,7 +170,7 @@ async def test_older_code_at_the_url_refuses_the_run(client, app, port, name, la
 
 async def test_an_announcement_lets_blocked_runs_go_on(node, client, port, monkeypatch):
     monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
-    app, is_broken = App(), False
+    app, is_broken = App(edition=2), False
 
     @app.function
     async def order(ctx: Context) -> None:
@@ -196,7 +198,9 @@ async def test_the_middleware_and_lifespan_of_the_app_apply(client, port):
         yield "pool"
         told.append("closed")
 
-    app = App(lifespan=lifespan, middleware=[lambda call: nullcontext(told.append(call.name))])
+    app = App(
+        lifespan=lifespan, middleware=[lambda call: nullcontext(told.append(call.name))], edition=2
+    )
     app.function(name="job")(lambda: current_run().state)
     async with port.serving(client.new_endpoint(app, url=port.url, unsigned=True), lifespan="on"):
         assert await client.call("job", timeout=PATIENCE_S) == "pool"
@@ -204,7 +208,7 @@ async def test_the_middleware_and_lifespan_of_the_app_apply(client, port):
 
 
 async def test_a_lifespan_that_fails_stops_the_web_server(client, port):
-    app = App(lifespan=lambda: {}["database"])
+    app = App(lifespan=lambda: {}["database"], edition=2)
     app.function(name="job")(lambda: None)
     received, sent = asyncio.Queue(), asyncio.Queue()
     received.put_nowait({"type": "lifespan.startup"})

@@ -19,7 +19,7 @@ from tests.support.waiting import until
 
 
 def app_of(*names, **options):
-    app = App()
+    app = App(edition=2)
     for name in names:
         app.function(name=name, **options)(lambda: "done")
     return app
@@ -124,7 +124,7 @@ async def test_an_import_carries_the_endpoint(client, port):
 
 
 async def test_a_worker_withdraws_the_endpoint_and_the_endpoint_can_return(client, port):
-    pushed, polled = app_of("job"), App()
+    pushed, polled = app_of("job"), App(edition=2)
     polled.function(name="job")(lambda: "polled")
     endpoint = client.new_endpoint(pushed, url=port.url, unsigned=True)
     async with port.serving(endpoint, lifespan="on"):

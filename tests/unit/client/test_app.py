@@ -26,11 +26,11 @@ from flo.testing import run
 )
 def test_a_wrong_option_is_named(wrong):
     with pytest.raises(ValidationError, match=next(iter(wrong))):
-        App().function(**wrong)(print_label)
+        App(edition=2).function(**wrong)(print_label)
 
 
 def test_code_that_cannot_be_served_is_refused():
-    app, client = App(), FloClient("127.0.0.1:1")
+    app, client = App(edition=2), FloClient("127.0.0.1:1")
     with pytest.raises(ValidationError, match="no functions"):
         client.new_worker(app)
     with pytest.raises(ValidationError, match="one input"):
@@ -76,7 +76,7 @@ async def test_steps_and_calls_are_replaced():
     ],
 )
 def test_a_mistake_in_a_function_is_explained(mistake, text):
-    @App().function
+    @App(edition=2).function
     async def flow(ctx: Context) -> None:
         await mistake(ctx)
 

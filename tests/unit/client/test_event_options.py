@@ -37,7 +37,7 @@ async def fulfil(order: Order) -> None: ...
 
 
 def test_options_become_rules():
-    function = App().function(
+    function = App(edition=2).function(
         cancel_on={"a": "customer.id", "b": None},
         concurrency=2,
         debounce=("5s", 60),
@@ -83,7 +83,7 @@ def test_options_become_rules():
 )
 def test_a_wrong_option_is_named(options, said):
     with pytest.raises(ValidationError, match=said):
-        _ = App().function(**options)(fulfil)._input
+        _ = App(edition=2).function(**options)(fulfil)._input
 
 
 @pytest.mark.parametrize(
@@ -132,7 +132,7 @@ def test_wrong_events_and_matches_are_refused():
 
 
 def test_a_test_gives_the_events():
-    @App().function
+    @App(edition=2).function
     async def pay(ctx: Context, number: int) -> list[int]:
         await ctx.emit("asked", number)
         first = await ctx.wait_for("paid", Order, match={"id": number})

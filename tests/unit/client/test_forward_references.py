@@ -13,7 +13,7 @@ SOURCE = """
 import dataclasses, functools
 import flo
 
-app = flo.App("shop")
+app = flo.App("shop", edition=2)
 
 def logged(code):
     return functools.wraps(code)(lambda *args: code(*args))

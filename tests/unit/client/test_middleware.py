@@ -18,7 +18,7 @@ def watched(seen):
         seen.append((call.kind, call.name, call.run.attempt))
         yield
 
-    return App(middleware=[watch])
+    return App(middleware=[watch], edition=2)
 
 
 @pytest.mark.parametrize("form", ["async", "def", "lambda"])
@@ -35,7 +35,7 @@ def test_middleware_is_entered_in_the_thread_of_the_code(kind, form):
     async def awaiting():
         return local.kind
 
-    app = App(middleware=[mark])
+    app = App(middleware=[mark], edition=2)
     code = {"async": awaiting, "def": lambda: local.kind, "lambda": lambda: awaiting()}[form]
 
     async def durable(ctx: Context):
@@ -80,7 +80,7 @@ def test_the_first_middleware_is_outermost_and_a_later_one_covers_earlier_functi
 
         return middleware
 
-    app = App(middleware=[layer("a")])
+    app = App(middleware=[layer("a")], edition=2)
     job = app.function(name="job")(lambda: order.append("code"))
     app.add_middleware(layer("b"))
     run(job)
@@ -119,20 +119,20 @@ async def async_manager(call):
 @pytest.mark.parametrize("wrong", [3, bare_generator, async_manager, lambda: nullcontext()])
 def test_what_cannot_be_a_middleware_is_refused(wrong):
     with pytest.raises(ValidationError, match=r"takes a flo\.Call and returns a context manager"):
-        App(middleware=[wrong])
+        App(middleware=[wrong], edition=2)
 
 
 @pytest.mark.parametrize("wrong", [3, async_manager, asyncio.Event().wait])
 def test_what_cannot_be_a_lifespan_is_refused(wrong):
     with pytest.raises(ValidationError, match="without parameters"):
-        App(lifespan=wrong)
+        App(lifespan=wrong, edition=2)
 
 
 def test_a_middleware_or_lifespan_that_returns_no_context_manager_is_named():
     with pytest.raises(RunFailedError, match="has returned None: return a context manager"):
-        run(App(middleware=[lambda call: None]).function(name="job")(lambda: 1))
+        run(App(middleware=[lambda call: None], edition=2).function(name="job")(lambda: 1))
     with pytest.raises(ValidationError, match="the lifespan has returned 3"):
-        run(App(lifespan=lambda: 3).function(name="job")(lambda: 1))
+        run(App(lifespan=lambda: 3, edition=2).function(name="job")(lambda: 1))
 
 
 def test_a_blocking_lifespan_has_one_thread_outside_of_the_event_loop():
@@ -144,7 +144,7 @@ def test_a_blocking_lifespan_has_one_thread_outside_of_the_event_loop():
         yield "pool"
         threads.append(threading.current_thread())
 
-    job = App(lifespan=lifespan).function(name="job")(lambda: current_run().state)
+    job = App(lifespan=lifespan, edition=2).function(name="job")(lambda: current_run().state)
     assert (run(job, state="fake"), threads) == ("fake", [])
     assert run(job) == "pool"
     assert threads[0] is threads[1] is not threading.current_thread()
@@ -154,14 +154,14 @@ def test_there_is_no_run_or_state_outside_of_one():
     with pytest.raises(ValidationError, match="outside of a run"):
         current_run()
     with pytest.raises(RunFailedError, match="no lifespan is active"):
-        run(App().function(name="job")(lambda: current_run().state))
+        run(App(edition=2).function(name="job")(lambda: current_run().state))
 
 
 def test_the_logger_is_silent_in_replays(caplog):
     def work():
         current_run().logger.info("works %d%%", 50)
 
-    @App().function
+    @App(edition=2).function
     async def order(ctx: Context):
         log = current_run().logger
         try:

@@ -30,7 +30,7 @@ class ExpiredError(DeclinedError):
 
 
 REFUND = Refund(Decimal(5))
-others = App()
+others = App(edition=2)
 
 
 @others.function
@@ -134,7 +134,7 @@ def test_what_comes_back_is_not_refused():
 
 
 def test_the_type_of_an_error_is_the_same_in_each_replay_and_through_calls():
-    app, seen = App(), []
+    app, seen = App(edition=2), []
 
     async def charge():
         raise ExpiredError("card failed: ValueError: old")
@@ -160,7 +160,7 @@ def test_the_type_of_an_error_is_the_same_in_each_replay_and_through_calls():
 
 @pytest.mark.parametrize("count", [1, 3])
 def test_unread_messages_are_a_warning(caplog, count):
-    @App().function
+    @App(edition=2).function
     async def ask(ctx: Context) -> int:
         return await ctx.receive("answer", int)
 

@@ -40,7 +40,7 @@ def agency():
 
 
 def test_undos_run_in_reverse_and_the_run_fails_with_its_error(agency):
-    @App().function
+    @App(edition=2).function
     async def trip(ctx: Context, parts: list[str]) -> None:
         for part in parts:
             await agency.reserve(ctx, part)
@@ -57,7 +57,7 @@ def test_undos_run_in_reverse_and_the_run_fails_with_its_error(agency):
 @pytest.mark.parametrize("attempts", [1, 2, 3])
 @pytest.mark.parametrize("sleeps", [False, True])
 def test_only_the_last_attempt_rolls_back(agency, attempts, sleeps):
-    @App().function(attempts=attempts)
+    @App(edition=2).function(attempts=attempts)
     async def trip(ctx: Context, failures: int) -> None:
         await agency.reserve(ctx, "flight")
         if sleeps:
@@ -76,7 +76,7 @@ def test_only_the_last_attempt_rolls_back(agency, attempts, sleeps):
 
 
 def test_a_caught_failure_undoes_nothing(agency):
-    @App().function
+    @App(edition=2).function
     async def trip(ctx: Context) -> None:
         await agency.reserve(ctx, "flight")
         with pytest.raises(StepError):
@@ -91,7 +91,7 @@ def test_a_failing_undo_has_its_own_attempts_and_the_rest_still_run(agency, capl
         agency.log.append("try")
         raise OSError("gone")
 
-    @App().function
+    @App(edition=2).function
     async def trip(ctx: Context) -> None:
         await agency.reserve(ctx, "flight")
         ctx.options(attempts=5, name="refund").compensate(broken)
@@ -109,7 +109,7 @@ def test_a_failing_undo_has_its_own_attempts_and_the_rest_still_run(agency, capl
 
 @pytest.mark.parametrize("then", ["returns", "raises", "steps", "posts", "checkpoint", "hangs"])
 def test_a_rollback_goes_on_whatever_the_code_does_then(agency, then):
-    @App().function
+    @App(edition=2).function
     async def trip(ctx: Context) -> None:
         await agency.reserve(ctx, "flight")
         ctx.compensate(agency.cancel_later, "hotel")
@@ -139,7 +139,7 @@ def test_an_undo_waits_for_a_replay_that_registers_it(agency, monkeypatch, hangs
     # The limit is short only for the second replay, which never ends by itself.
     monkeypatch.setattr(_attempt, "_SEALED_MS", 1 if hangs else 30_000)
 
-    @App().function
+    @App(edition=2).function
     async def trip(ctx: Context) -> None:
         tasks.append(None)
         if len(tasks) == 2:
@@ -155,7 +155,7 @@ def test_an_undo_waits_for_a_replay_that_registers_it(agency, monkeypatch, hangs
 
 
 def test_code_that_fails_before_its_stored_steps_blocks_and_undoes_nothing(agency):
-    @App().function
+    @App(edition=2).function
     async def trip(ctx: Context) -> None:
         if agency.log:
             raise OSError("no configuration")
@@ -169,7 +169,7 @@ def test_code_that_fails_before_its_stored_steps_blocks_and_undoes_nothing(agenc
 
 @pytest.mark.parametrize("way", ["step", "call"])
 def test_other_branches_finish_what_they_have_begun_and_begin_nothing(agency, way):
-    app, failed = App(), asyncio.Event()
+    app, failed = App(edition=2), asyncio.Event()
 
     @app.function
     async def slow(part: str) -> str:
@@ -199,7 +199,7 @@ def test_a_function_without_undos_does_not_wait_for_its_branches(agency):
         await ctx.step(asyncio.Event().wait)
         agency.compensate("a method of the program's own")
 
-    @App().function
+    @App(edition=2).function
     async def trip(ctx: Context) -> None:
         await asyncio.gather(bill(ctx), ctx.step(agency.book, "car"))
 
@@ -207,7 +207,7 @@ def test_a_function_without_undos_does_not_wait_for_its_branches(agency):
 
 
 def test_an_undo_before_a_step_covers_the_cancel_of_a_task_group(agency):
-    @App().function
+    @App(edition=2).function
     async def trip(ctx: Context) -> None:
         async def flight():
             ctx.compensate(agency.cancel_later, "flight")
@@ -224,13 +224,12 @@ def test_an_undo_before_a_step_covers_the_cancel_of_a_task_group(agency):
 @pytest.mark.parametrize(
     ("mistake", "error"),
     [
-        (lambda ctx: ctx.step(object), "expected plain JSON"),
         (lambda ctx: ctx.call("unknown"), "give its result in calls="),
         (lambda ctx: ctx.compensate(asyncio.sleep(0)), "not ctx.compensate(f(x))"),
     ],
 )
 def test_a_refusal_rolls_back_too(agency, mistake, error):
-    @App().function
+    @App(edition=2).function
     async def trip(ctx: Context) -> None:
         await agency.reserve(ctx, "flight")
         await mistake(ctx)
@@ -239,8 +238,19 @@ def test_a_refusal_rolls_back_too(agency, mistake, error):
     assert agency.log == ["+flight", "-flight"]
 
 
+@pytest.mark.parametrize(("edition", "log"), [(1, ["+flight", "-flight"]), (2, ["+flight"])])
+def test_a_result_that_cannot_be_stored_rolls_back_only_in_edition_1(agency, edition, log):
+    @App(edition=edition).function
+    async def trip(ctx: Context) -> None:
+        await agency.reserve(ctx, "flight")
+        await ctx.step(object)
+
+    assert "expected plain JSON" in record(trip).error
+    assert agency.log == log
+
+
 def test_a_blocking_function_has_undos(agency):
-    @App().function
+    @App(edition=2).function
     def trip(ctx: flo.sync.Context) -> None:
         for part in ("flight", "hotel", "car"):
             ctx.compensate(agency.cancel_later, part=ctx.step(agency.book, part))

@@ -7,7 +7,7 @@ import pytest
 from flo import App, Context
 from flo.testing import RecordedStep, record, run
 
-app = App()
+app = App(edition=2)
 
 
 @dataclass
@@ -63,7 +63,7 @@ async def test_a_record_of_a_failed_run_has_its_error_and_undos():
 
 
 def test_a_call_by_name_needs_a_mock():
-    @App().function
+    @App(edition=2).function
     async def caller(ctx: Context) -> int:
         return await ctx.call("other")
 

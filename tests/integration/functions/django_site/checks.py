@@ -30,7 +30,7 @@ def query(then_break):
 
 
 def connections():
-    app, opened, projected = flo.App(), [], []
+    app, opened, projected = flo.App(edition=2), [], []
     connection_created.connect(lambda connection, **_: opened.append(connection), weak=False)
 
     async def query_async(then_break):
