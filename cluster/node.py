@@ -32,7 +32,7 @@ from cluster.errors import DataDamagedError, NodeFailedError, NodeRemovedError, 
 from cluster.membership.cluster_identity import IdentityKeeper
 from cluster.membership.join_requests import Reception
 from cluster.membership.peer_handler import NodePeerHandler
-from cluster.monitor.event_log import Chronicle, look_at
+from cluster.monitor.event_log import Chronicle, Look, look_at
 from cluster.monitor.machine import MachineMonitor
 from cluster.monitor.monitor import Monitor
 from cluster.monitor.sentinel_view import view_of
@@ -157,6 +157,7 @@ class NodeCore:
         self._parts.checkpointing.stop()
         self._parts.repairs.stop()
         self._parts.backups.stop()
+        self._parts.election_log.flush()
         for executor in self._executors:
             await self._loop.run_in_executor(None, executor.shutdown)
         self._data.close()
@@ -256,11 +257,15 @@ class NodeCore:
         )
         self._parts.describe.read_identity = self._identity.identity
 
+    def _look_at_replicas(self) -> list[Look]:
+        self._parts.election_log.flush()  # The log has an election before its result.
+        return [look_at(each) for each in self.partitions.values()]
+
     def _watch(self, topology: Topology, handler: NodePeerHandler) -> None:
         config, data = self.config, self._data
         self._chronicle = Chronicle(
             topology=topology,
-            look=lambda: [look_at(each) for each in self.partitions.values()],
+            look=self._look_at_replicas,
             reports=handler.reports,
             connected=self._network.connected,
             find=self._parts.describe.find,

@@ -110,6 +110,7 @@ class Assembly:
             group_config=group_config.with_timeout(config.election_timeout_s),
             transfer_config=transfer_config,
         )
+        self.election_log = self._maker.election_log
         self._clock = devices.clock
         self._pauses = Pauses(devices.clock, pause_s=IDLE_TICK_S + 4 * TICK_S)
         self._control = control
@@ -438,6 +439,7 @@ class Assembly:
         """Runs timers; call it every `TICK_S`, or `IDLE_TICK_S` while idle."""
         self._ticking.pulse()
         self._handler.inbox.tick()
+        self.election_log.tick()
         if self._pauses.noticed():
             return
         if self._lacks_control:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from cluster.partition.partition import Partition
 from cluster.partition.transactions import Budget
+from cluster.raft.election_log import ElectionLog
 from cluster.raft.group import RaftGroup
 from cluster.storage.missing_store import MissingStore
 from cluster.upkeep.compaction import DAMAGED
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class PartitionMaker:
-    """It has the budgets that all partitions of the node share."""
+    """It has the budgets and the election log that all partitions of the node share."""
 
     def __init__(
         self,
@@ -45,6 +46,7 @@ class PartitionMaker:
         self._transfer_config = transfer_config
         self._transaction_budget = Budget()
         self._commands_room = Room(limits.calls_bytes_max)
+        self.election_log = ElectionLog(devices.clock)
 
     def make(self, number: int) -> Partition:
         """Creates a replica from its log and stored state."""
@@ -69,6 +71,7 @@ class PartitionMaker:
             configuration=replica.configuration,
             note_level=data.can_note_level,
             pulses=self._pulses,
+            election_log=self.election_log,
         )
         partition = Partition(
             number,

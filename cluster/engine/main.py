@@ -54,7 +54,8 @@ def main(argument: str) -> NoReturn:
     settings = json.loads(argument)
     _end_with(settings["parent"])
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # The node gets it too, and stops its engine.
-    log_to_stderr(as_json=settings["as_json"], member=settings.get("member"))
+    level = settings.get("log_level", logging.INFO)  # The node may still run the former release.
+    log_to_stderr(level=level, as_json=settings["as_json"], member=settings.get("member"))
     faulthandler.enable()
     try:
         _limit()

@@ -5,6 +5,7 @@ take out messages to send at once, messages to send after the log was synced, an
 No method blocks or does I/O. `cluster/partition/turn.py` has the order of the calls.
 """
 
+import logging
 from collections.abc import Callable, Mapping
 from random import Random
 from typing import TYPE_CHECKING
@@ -13,6 +14,7 @@ from cluster.raft import messages
 from cluster.raft.configuration import Configuration, encode_configuration
 from cluster.raft.core import Core
 from cluster.raft.election import Election
+from cluster.raft.election_log import ElectionLog
 from cluster.raft.inbound import Inbound
 from cluster.raft.journal import CoreJournal
 from cluster.raft.membership import Membership
@@ -51,7 +53,7 @@ class RaftGroup:
     `has_room` tells whether the connection to a peer can take more entries. `configuration` is
     the last one that it has applied. A follower calls `note_level` before it accepts an entry that
     raises the level; while that returns false, it accepts none. Without `pulses`, heartbeats never
-    stop.
+    stop. The replicas of a node share an `election_log`.
     """
 
     def __init__(
@@ -67,6 +69,7 @@ class RaftGroup:
         configuration: Configuration | None = None,
         note_level: Callable[[int], bool] = _always,
         pulses: Pulses | None = None,
+        election_log: ElectionLog | None = None,
     ) -> None:
         self.config = config
         self.is_leader = False
@@ -110,6 +113,7 @@ class RaftGroup:
             members=members,
             teaching=self._teaching,
             note_level=note_level,
+            election_log=election_log or ElectionLog(clock),
         )
         self._core = Core(config, journal, clock, self)
         self._inbound.attach(self._core)
@@ -202,6 +206,7 @@ class RaftGroup:
         is_fit = peer in self.members.linked and self._replication.counts(peer)
         if not self.is_leader or not is_fit:
             return False
+        self._inbound.report(self.term, f"handing leadership over to node {peer}")
         self._transfer_to = peer
         now = self._clock.monotonic()
         commit_s = self.timing.commit_s(now, self.members.peers)
@@ -397,6 +402,8 @@ class RaftGroup:
         quiet_s = now - self._replication.look_around(now, self._pulses, may_rest=may_rest)
         is_in_doubt = quiet_s >= self.config.leader_fallback_s / 4
         if is_in_doubt and not self._is_followed(now, quiet_s):
+            event = "stepped down: no majority acknowledged this leader in time"
+            self._inbound.report(self.term, event, logging.WARNING)
             self._core.resign()
             return False
         if now >= self._next_probe:
@@ -424,8 +431,13 @@ class RaftGroup:
             return
         round_number = self._election.start_round(now, self._core.term)
         if not self.members.peers:
+            event = "started an election: this node is the only voter"
+            self._inbound.report(self.term + 1, event, logging.DEBUG)
             self._core.campaign(())
             return
+        if self._replication.connected:
+            event = f"asked for pre-votes: {self._inbound.election_reason()}"
+            self._inbound.report(self.term + 1, event, logging.DEBUG)
         end = self._log.last_index, self._log.last_term
         ask = (messages.PREVOTE, self.config.group_id, self._core.term + 1, *end, round_number)
         self._ask(self._replication.connected, ask)

@@ -4,18 +4,21 @@ Messages reach the consensus core only in a form and at a time that it handles s
 handles everything else. Row numbers are those of DESIGN.md.
 """
 
+import logging
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
+from cluster.findings.rows import listed
 from cluster.raft import messages
 from cluster.raft.election import LogEnd
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.types import InvariantBrokenError, NodeId
+from cluster.raft.types import InvariantBrokenError, NodeId, Role
 
 if TYPE_CHECKING:
     from cluster.raft.core import Core
     from cluster.raft.election import Election
-    from cluster.raft.journal import CoreJournal
+    from cluster.raft.election_log import ElectionLog
+    from cluster.raft.journal import CoreJournal, Truncation
     from cluster.raft.membership import Membership
     from cluster.raft.outbox import Outbox, SyncedLog
     from cluster.raft.reads import ReadIndex
@@ -25,7 +28,9 @@ if TYPE_CHECKING:
     from cluster.storage.group_log import GroupLog
     from cluster.util.clock import Clock
 
+logger = logging.getLogger("flo.raft")
 
+_LOG_IS_BEHIND: Final = "its log is behind this node's"
 _LEVEL_AGAIN_S: Final = 1.0
 """Delay before entries are accepted again after a level could not be recorded."""
 
@@ -57,7 +62,9 @@ class Inbound:
         members: "Membership",
         teaching: "Teaching",
         note_level: "Callable[[int], bool]",
+        election_log: "ElectionLog",
     ) -> None:
+        self._election_log = election_log
         self._config = config
         self._group_id = config.group_id
         self._members = members
@@ -133,6 +140,10 @@ class Inbound:
             raise MalformedMessageError(f"unknown message kind {kind!r}")
         return True
 
+    def report(self, term: int, event: str, level: int = logging.INFO) -> None:
+        """Logs an event of an election."""
+        self._election_log.add(self._group_id, term, event, level)
+
     # --- append_entries, follower's side ---
 
     def _on_append(self, sender: NodeId, fields: list[object]) -> None:
@@ -170,6 +181,8 @@ class Inbound:
         self._reply(leader, append, last_index + 1, reset=False, success=True)
 
     def _compare(self, sender: NodeId, append: messages.Append) -> None:
+        if self._core.is_leader:
+            self.report(append.term, f"stepped down: node {sender} is the new leader")
         self._handling = append
         self._core.receive(
             sender,
@@ -183,6 +196,23 @@ class Inbound:
             },
         )
         self._handling = None
+        truncation, self._journal.truncation = self._journal.truncation, None
+        if truncation is not None:
+            self._report_truncation(sender, truncation)
+
+    def _report_truncation(self, leader: NodeId, truncation: "Truncation") -> None:
+        first, last, terms, new_term = truncation
+        logger.info(
+            "partition %d, term %d: truncated uncommitted %s of %s: the leader, node %d, has entry"
+            " %d of term %d",
+            self._group_id,
+            self._core.term,
+            f"entry {first}" if first == last else f"entries {first}-{last}",
+            listed("term", terms),
+            leader,
+            first,
+            new_term,
+        )
 
     def core_sends(self, peer: NodeId, message: Mapping[str, object]) -> None:
         """Converts a message of the core into one of this protocol."""
@@ -204,6 +234,7 @@ class Inbound:
             else:
                 self._held_vote = _HeldVote(peer, self._notice, self._outbox.needed_lsn(), vote)
             self._election.voted(self._clock.monotonic(), peer)
+            self.report(cast(int, term), f"voted for node {peer}: its log is up to date")
         else:
             raise InvariantBrokenError(f"the core sends {kind!r}, which is not used")
 
@@ -282,6 +313,20 @@ class Inbound:
             self._outbox.send_after(held.lsn, (sender, held.reply))
         else:
             self._consider(sender, vote)
+        refusal = self._vote_refusal(sender, vote)
+        if refusal:
+            self.report(vote.term, f"refused to vote for node {sender}: {refusal}")
+
+    def _vote_refusal(self, sender: NodeId, vote: messages.Vote) -> str:
+        """Why a request that was just handled got no vote; "" if it got one."""
+        voted_for = self._log.hard_state.voted_for
+        if vote.term < self._core.term:
+            return "this node is in a later term"
+        if not voted_for:
+            return _LOG_IS_BEHIND
+        if voted_for == self._config.node_id:
+            return "this node has voted for itself"
+        return "" if voted_for == sender else f"this node has voted for node {voted_for}"
 
     def _on_vote_notice(self, sender: NodeId, fields: list[object]) -> None:
         """Votes now, so that this node syncs at the same time as the candidate. Until its request
@@ -293,6 +338,8 @@ class Inbound:
             self._notice = None
 
     def _consider(self, sender: NodeId, vote: messages.Vote) -> None:
+        if self._core.is_leader and vote.term > self._core.term:
+            self.report(vote.term, f"stepped down: node {sender} has started an election")
         self._candidate = vote.round
         self._core.receive(
             sender,
@@ -312,21 +359,21 @@ class Inbound:
             return  # Row 14: the core counts messages, not voters.
         self._voters = {each for each in self._voters if each[0] == term}
         self._voters.add((term, sender))
+        was_leader = self._core.is_leader
         self._core.receive(sender, {"type": "response_vote", "term": term})
+        if self._core.is_leader and not was_leader:
+            voters = sorted([self._config.node_id, *[node for _, node in self._voters]])
+            self.report(term, f"won the election with the votes of {listed('node', voters)}")
 
     def _on_prevote(self, sender: NodeId, fields: list[object]) -> None:
         vote = messages.decode_vote(fields)
-        core, log, now = self._core, self._log, self._clock.monotonic()
-        has_leader = core.leader in self._members.linked and self._election.has_live_leader(
-            now, core.leader, core.term
-        )
-        granted = (
-            vote.term > core.term
-            and LogEnd(vote.last_term, vote.last_index) >= LogEnd(log.last_term, log.last_index)
-            and not core.is_leader
-            and not has_leader
-            and not self._election.awaits_result(now, sender)
-        )
+        core, now = self._core, self._clock.monotonic()
+        refusal = self._prevote_refusal(sender, vote, now)
+        granted = not refusal
+        if granted:
+            self.report(vote.term, f"granted node {sender} a pre-vote", logging.DEBUG)
+        else:
+            self.report(vote.term, f"refused node {sender} a pre-vote: {refusal}", logging.DEBUG)
         if granted and sender != core.leader:  # A leader that has resigned may hear nobody.
             self._election.give_way(now, sender)
         reply: tuple[object, ...] = (
@@ -338,13 +385,37 @@ class Inbound:
         )
         self._outbox.send_early((sender, reply + self._signature))
 
+    def _prevote_refusal(self, sender: NodeId, vote: messages.Vote, now: float) -> str:
+        """Why a pre-vote is refused; "" if it is granted."""
+        core, log, election = self._core, self._log, self._election
+        if vote.term <= core.term:
+            return f"this node is in term {core.term} already"
+        if LogEnd(vote.last_term, vote.last_index) < LogEnd(log.last_term, log.last_index):
+            return _LOG_IS_BEHIND
+        if core.is_leader:
+            return "this node is the leader"
+        is_linked = core.leader in self._members.linked
+        if is_linked and election.has_live_leader(now, core.leader, core.term):
+            return f"the leader, node {core.leader}, is alive"
+        return "an election is in progress" if election.awaits_result(now, sender) else ""
+
     def _on_prevote_reply(self, sender: NodeId, fields: list[object]) -> None:
         counts = self._members.counts(sender, messages.take_number(fields, 3))
         reply = messages.decode_prevote_reply(fields)
         if reply.term > self._core.term:
-            self._core.step_down(reply.term)
+            self._adopt_term(reply.term, f"node {sender}")
         elif counts and self._election.count_reply(sender, reply, self._core.term):
-            self._stand()
+            self._stand(self.election_reason())
+
+    def election_reason(self) -> str:
+        """Why this replica's election deadline has passed."""
+        leader = self._core.leader
+        if self._core.role is Role.CANDIDATE:
+            return "the last election had no result"
+        if not leader:
+            return "no leader is known"
+        state = "silent" if leader in self._members.linked else "disconnected"
+        return f"the leader, node {leader}, is {state}"
 
     def _on_timeout_now(self, sender: NodeId, fields: list[object]) -> None:
         term = messages.decode_term(fields)
@@ -353,10 +424,11 @@ class Inbound:
         if sender not in self._members.linked:
             return  # Outdated. Without any connected peer the core would wait for ever.
         self.asked_to_lead_after = term
-        self._stand()
+        self._stand(f"node {sender} hands leadership over")
 
-    def _stand(self) -> None:
+    def _stand(self, reason: str) -> None:
         if self._members.votes:
+            self.report(self._core.term + 1, f"started an election: {reason}")
             self.elections += 1
             self._core.campaign(self._members.peers)
             if not self._core.is_leader:
@@ -389,12 +461,17 @@ class Inbound:
     def _on_term(self, sender: NodeId, fields: list[object]) -> None:
         term = messages.decode_term(fields)
         if term > self._core.term:
-            self._core.step_down(term)
+            self._adopt_term(term, f"node {sender}")
 
     def _is_about_my_leadership(self, term: int) -> bool:
         if term > self._core.term:
-            self._core.step_down(term)
+            self._adopt_term(term, "a follower")
         return term == self._core.term and self._core.is_leader
+
+    def _adopt_term(self, term: int, source: str) -> None:
+        if self._core.is_leader:
+            self.report(term, f"stepped down: {source} is in a later term")
+        self._core.step_down(term)
 
     def _tell_term(self, peer: NodeId) -> None:
         # Row 32: tells a deposed leader or a late candidate the current term.

@@ -8,7 +8,7 @@ During a message, the core sees exactly the entries that the message verified, w
 acknowledge.
 """
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.raft.types import InvariantBrokenError
 from cluster.storage.records import CONFIGURATION_KIND, HardState
@@ -16,6 +16,15 @@ from cluster.storage.records import CONFIGURATION_KIND, HardState
 if TYPE_CHECKING:
     from cluster.raft.membership import Membership
     from cluster.storage.group_log import GroupLog
+
+
+class Truncation(NamedTuple):
+    """The entries that were removed, and the term of the one that replaces the first."""
+
+    first: int
+    last: int
+    terms: list[int]
+    new_term: int
 
 
 class CoreJournal:
@@ -28,6 +37,8 @@ class CoreJournal:
         self.visible_last = log.last_index
         self.committed = max(log.hard_state.commit, applied_index)
         """Truncation must not go below this index."""
+        self.truncation: Truncation | None = None
+        """The last one, until the receiver of the message has logged it."""
         if applied_index > log.last_index:
             raise InvariantBrokenError(
                 f"the state has applied entry {applied_index}, the log ends at"
@@ -52,12 +63,21 @@ class CoreJournal:
                 raise InvariantBrokenError(
                     f"the leader of term {term} contradicts committed entry {idx}"
                 )
+            self.truncation = Truncation(idx, log.last_index, self._terms_from(idx), term)
             log.truncate_from(idx)
             self._members.truncated(idx)
         log.append(idx, term, command)
         self.visible_last = idx
         if command[0] == CONFIGURATION_KIND:
             self._members.added(command)
+
+    def _terms_from(self, first: int) -> list[int]:
+        terms: list[int] = []
+        index = self._log.last_index
+        while index >= first:
+            terms.append(self._log.term_at(index) or 0)
+            index = self._log.first_index_of_term_run(index) - 1
+        return terms[::-1]
 
     def end_message(self) -> None:
         """Shows all entries again after the core has handled a message."""

@@ -68,18 +68,28 @@ def restore_point(wal: Wal, number: int, latest: SnapshotInfo | None, applied_in
         return False
     log = wal.group(number)
     if log.term_at(latest.last_index) != latest.last_term and latest.last_index > log.base_index:
-        _set_log_to(log, latest)
+        _set_log_to(number, log, latest)
         wal.sync_now()
     return applied_index < max(log.base_index, 1)
 
 
-def _set_log_to(log: GroupLog, info: SnapshotInfo) -> None:
+def _set_log_to(number: int, log: GroupLog, info: SnapshotInfo) -> None:
     """Makes the log continue after a snapshot that is on disk."""
     if info.last_term > log.hard_state.term:  # A stopped replica has not heard of later terms.
         log.set_hard_state(HardState(info.last_term, 0, log.hard_state.commit))
     if log.term_at(info.last_index) == info.last_term and info.last_index <= log.durable_index:
         log.compact(info.last_index)
     else:
+        if log.last_index > 1:  # The log of a new replica loses nothing.
+            logging.getLogger("flo.raft").info(
+                "partition %d: discarded the log up to entry %d of term %d: a snapshot of entry %d"
+                " of term %d replaces it",
+                number,
+                log.last_index,
+                log.last_term,
+                info.last_index,
+                info.last_term,
+            )
         log.reset(info.last_index, info.last_term)
 
 
@@ -386,7 +396,7 @@ class Compaction:
 
         def published(_: None) -> None:
             if info.last_index > log.base_index:
-                _set_log_to(log, info)
+                _set_log_to(number, log, info)
             logger.info("partition %d: installing the copy of entry %d", number, info.last_index)
             self._rebuild(number, AWAITS_COPY)
 
@@ -410,7 +420,7 @@ class Compaction:
         # Ignore earlier failures: the partition is out of service until the snapshot is installed.
         self._not_before.pop(number, None)
         partition.retire(INSTALLING)
-        _set_log_to(self._wal.group(number), info)
+        _set_log_to(number, self._wal.group(number), info)
         self._installing[number] = self._wal.lsn
         self._request_turn(number)
         logger.info("partition %d: installing the snapshot of entry %d", number, info.last_index)

@@ -8,13 +8,8 @@ import time
 from flo._util.display import EscapingFormatter
 
 _TIME = "%Y-%m-%dT%H:%M:%S"
-_LEVELS = {
-    "flo": logging.INFO,
-    "cluster": logging.INFO,
-    # Each client, and each snapshot, would have a line.
-    "flo.gateway": logging.WARNING,
-    "flo.snapshot": logging.WARNING,
-}
+_VERBOSE = ("flo.gateway", "flo.snapshot")
+"""These have a line for each client and each snapshot, which only the level debug shows."""
 
 
 class _Lines(logging.StreamHandler):  # type: ignore[type-arg]  # the class takes none at run time
@@ -51,7 +46,14 @@ def is_json() -> bool:
     return any(isinstance(each.formatter, _JsonLines) for each in logging.getLogger().handlers)
 
 
-def log_to_stderr(*, as_json: bool = False, member: int | None = None) -> None:
+def log_level() -> int:
+    """The lowest level that this process logs."""
+    return logging.getLogger("flo").getEffectiveLevel()
+
+
+def log_to_stderr(
+    *, level: int = logging.INFO, as_json: bool = False, member: int | None = None
+) -> None:
     """Sets up logging, unless this process has done so itself. The members of a machine share
     stderr, so each line names its `member`."""
     root = logging.getLogger()
@@ -68,7 +70,12 @@ def log_to_stderr(*, as_json: bool = False, member: int | None = None) -> None:
     handler = _Lines(sys.stderr)
     handler.setFormatter(formatter)
     root.addHandler(handler)
-    for logger, level in _LEVELS.items():
+    handler.setLevel(level)
+    # Libraries keep the root's level, and log only warnings and errors.
+    for logger in ("flo", "cluster"):
         logging.getLogger(logger).setLevel(level)
+    if level == logging.INFO:
+        for logger in _VERBOSE:
+            logging.getLogger(logger).setLevel(logging.WARNING)
     # The node's own client, which serves HTTP, would tell of connections that are none.
     logging.getLogger("flo").addFilter(lambda record: not hasattr(record, "flo_event"))

@@ -105,8 +105,9 @@ def node_command(
     from cluster.util.log_lines import log_to_stderr
 
     as_json = chosen["node.log_format"].value == "json"
-    log_to_stderr(as_json=as_json, member=None if member is None else member[0])
-    if member is None:
+    level = logging.getLevelNamesMapping()[str(chosen["node.log_level"].value).upper()]
+    log_to_stderr(level=level, as_json=as_json, member=None if member is None else member[0])
+    if member is None and level <= logging.WARNING:
         _warn(warnings, as_json=as_json)
     secret = _secret(chosen, "node.secret_file", "cluster secret")
     key = _secret(chosen, "node.encryption_key_file", "encryption key")
@@ -235,6 +236,7 @@ def _parameters(chosen: Configuration, table: str) -> dict[str, Value]:
     values.pop("secret_file", None)
     values.pop("encryption_key_file", None)
     values.pop("log_format", None)
+    values.pop("log_level", None)
     values.pop("processes", None)
     if table == "node" and chosen["node.partitions"].source == DEFAULT:
         del values["partition_count"]  # The data directory may have another.

@@ -25,12 +25,12 @@ class Up:
     """A running `flo up`."""
 
     def __init__(
-        self, directory: Path, *, until: str = "Ctrl-C", stderr: int | None = None
+        self, directory: Path, *options: str, until: str = "Ctrl-C", stderr: int | None = None
     ) -> None:
         self.base_port = free_base_port()
         self.directory = directory
         command = [sys.executable, "-m", "flo.cli", "up", "--data-dir", str(directory)]
-        command += ["--base-port", str(self.base_port)]
+        command += ["--base-port", str(self.base_port), *options]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=stderr, text=True)
         self.lines: list[str] = []
         self.wait_for(until)
@@ -63,6 +63,12 @@ def up(tmp_path: Path) -> Iterator[Up]:
     yield running
     if running.process.poll() is None:
         running.stop()
+
+
+def test_nodes_get_the_log_level_and_still_say_that_they_are_ready(tmp_path):
+    Up(tmp_path, "--nodes", "1", "--log-level", "ERROR").stop()
+    (line,) = (tmp_path / "node-1.log").read_text().splitlines()
+    assert line.startswith("flo node ready")
 
 
 def test_a_newcomer_writes_reads_and_looks(up: Up) -> None:

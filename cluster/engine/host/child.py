@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from cluster.doors.client_connection import ClientConnection
 from cluster.engine.host.ipc import Inbox, Letter, Outbox
 from cluster.engine.host.key_replica import KeySender, answer_order
-from cluster.util.log_lines import is_json
+from cluster.util.log_lines import is_json, log_level
 
 if TYPE_CHECKING:
     from cluster.engine.host.assignments import Duty
@@ -196,6 +196,7 @@ def _command(site: "Site") -> list[str]:
         "folder": str(site.folder),
         "parent": os.getpid(),
         "as_json": is_json(),
+        "log_level": log_level(),
         "member": None if site.config.public_listen is None else site.config.member,
         "origins": site.config.http.origins,
         "hosts": site.config.host_names,

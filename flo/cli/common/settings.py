@@ -132,7 +132,8 @@ def option_of(
         "DIR": click.Path(file_okay=False, readable=False),
         "FILE": click.Path(readable=False),
     }
-    choice = click.Choice(setting.choices) if setting.choices else click.STRING
+    choices = click.Choice(setting.choices, case_sensitive=not setting.ignores_case)
+    choice = choices if setting.choices else click.STRING
     default = setting.unset if setting.default is None else setting.default
     units = f" {TAKES_UNITS}" if setting.kind in (Kind.MILLISECONDS, Kind.SECONDS) else ""
     short = [_SHORT[setting.flag]] if setting.flag in _SHORT else []

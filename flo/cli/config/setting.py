@@ -39,6 +39,8 @@ class Setting(NamedTuple):
     """The environment variable, unless it follows from the name of the setting."""
     parameter: str = ""
     """The name in `cluster.config`, if it differs."""
+    ignores_case: bool = False
+    """Whether its choices are also accepted in upper case."""
 
     @property
     def place(self) -> str:

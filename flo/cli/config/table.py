@@ -204,6 +204,17 @@ _NODE = (
     ),
     Setting(
         "node",
+        "log_level",
+        Kind.TEXT,
+        "info",
+        "The lowest level to log: debug, info, warning or error.",
+        flag="--log-level",
+        metavar="LEVEL",
+        choices=("debug", "info", "warning", "error"),
+        ignores_case=True,
+    ),
+    Setting(
+        "node",
         "dialect_listen",
         Kind.LIST,
         None,

@@ -114,6 +114,8 @@ def _number(setting: Setting, text: str) -> int | float:
 
 def _checked(setting: Setting, given: object, value: Value) -> Value:
     if isinstance(value, str):
+        if setting.ignores_case:
+            value = value.lower()
         if setting.choices and value not in setting.choices:
             raise ValueProblemError(f"must be {' or '.join(setting.choices)}, not {_shown(given)}")
         if not value or "\0" in value:

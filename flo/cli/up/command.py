@@ -13,7 +13,9 @@ from cluster.config.node import PARTITIONS_MAX
 from flo._util.stdio import ignore_write_errors
 from flo._util.system import on_stop_signals
 from flo.cli.common.output import EXIT_FAILED, EXIT_OK
+from flo.cli.common.settings import option_of
 from flo.cli.common.terminal import echo
+from flo.cli.config.load import settings_of
 from flo.cli.up import checks
 from flo.cli.up.accompany import Company
 from flo.cli.up.children import Child
@@ -23,6 +25,7 @@ from flo.cli.up.screens import PlainScreen, Screen
 from flo.exceptions import FloError
 
 NODES_MAX = 99
+_LOG_LEVEL = next(row for row in settings_of(["node"]) if row.name == "log_level")
 
 
 @click.command("up")
@@ -54,8 +57,15 @@ NODES_MAX = 99
     help="Number of partitions, fixed with the first start. [default: 8, or as the data has it]",
 )
 @click.option("--plain", is_flag=True, help="Print lines instead of a live table.")
+@option_of(_LOG_LEVEL)
 def up_command(
-    nodes: int | None, data_dir: Path, base_port: int, partitions: int | None, plain: bool
+    nodes: int | None,
+    data_dir: Path,
+    base_port: int,
+    partitions: int | None,
+    plain: bool,
+    *,
+    log_level: str | None,
 ) -> NoReturn:
     """Run a cluster on this machine until Ctrl-C.
 
@@ -76,7 +86,8 @@ def up_command(
             checks.check_ports(base_port, size.nodes)
             members = ",".join(f"{each.node_id}={HOST}:{each.peer_port}" for each in children)
             founding = ("--cluster", members, "--partitions", str(size.partitions))
-            asyncio.run(_up(children, founding, secret, plain=plain))
+            level = () if log_level is None else (_LOG_LEVEL.flag, log_level)
+            asyncio.run(_up(children, (*founding, *level), secret, plain=plain))
     except (UpError, FloError, OSError) as error:
         echo(f"flo: {error}", err=True)
         raise SystemExit(EXIT_FAILED) from error
@@ -84,7 +95,7 @@ def up_command(
 
 
 async def _up(
-    children: Sequence[Child], founding: Sequence[str], secret: Path, *, plain: bool
+    children: Sequence[Child], arguments: Sequence[str], secret: Path, *, plain: bool
 ) -> None:
     """Runs until a signal arrives. Raises UpError if the cluster does not work."""
     this = asyncio.current_task()
@@ -103,13 +114,13 @@ async def _up(
 
     on_stop_signals(stop)
     try:
-        await _run(children, founding, secret, plain=plain)
+        await _run(children, arguments, secret, plain=plain)
     except asyncio.CancelledError:
         echo("stopped")
 
 
 async def _run(
-    children: Sequence[Child], founding: Sequence[str], secret: Path, *, plain: bool
+    children: Sequence[Child], arguments: Sequence[str], secret: Path, *, plain: bool
 ) -> None:
     """Runs forever. At the end, all nodes are stopped, and the terminal is restored."""
     screen = _screen(plain=plain)
@@ -120,7 +131,7 @@ async def _run(
     try:
         with screen:
             for child in children:
-                await child.start((*founding, "--secret-file", str(secret)))
+                await child.start((*arguments, "--secret-file", str(secret)))
                 started.append(child)
                 watches.append(loop.create_task(child.watch(company.news)))
             await company.run()

@@ -145,13 +145,17 @@ async def test_a_killed_engine_comes_back_and_none_outlives_its_node(tmp_path):
         await until(lambda: has_ended(second))
 
 
-async def test_ctrl_c_stops_both_and_they_share_a_log(tmp_path):
+async def test_ctrl_c_stops_both_and_they_share_a_log(tmp_path, monkeypatch):
+    monkeypatch.setenv("FLO_LOG_LEVEL", "DEBUG")
     async with real_node(tmp_path) as (node, client):
         await serve_one(client)
         (engine,) = children_of(node.pid)
+        command = await asyncio.to_thread(Path(f"/proc/{engine}/cmdline").read_text)
+        assert '"log_level": 10' in command
         os.killpg(node.pid, signal.SIGINT)
         assert await node.wait() == 0
         assert has_ended(engine)
     lines = [json.loads(line) for line in (tmp_path / "log").read_text().splitlines()]
+    assert ("debug", "flo.raft") in {(each["level"], each["logger"]) for each in lines}
     (error,) = [each for each in lines if each["level"] == "error"]
     assert (error["logger"], "LookupError" in error["exception"]) == ("flo.engine", True)

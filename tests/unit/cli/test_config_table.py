@@ -45,6 +45,7 @@ def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
         del parameters[given_by_the_supervisor]
     settings = {setting.field: setting for setting in rows("node") + rows("redis")}
     del settings["secret_file"], settings["encryption_key_file"], settings["log_format"]
+    del settings["log_level"]
     assert settings.pop("processes").most == MEMBER_COUNT_MAX
     assert set(settings) == set(parameters)
     for name, setting in settings.items():

@@ -5,6 +5,8 @@ import re
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.systems import linux_only
 
 START = "import logging, sys; from cluster.util.log_lines import log_to_stderr; "
@@ -24,6 +26,24 @@ def _printed(script: str) -> str:
 def test_lines_have_time_and_level() -> None:
     time = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z"
     assert re.fullmatch(rf"{time} INFO node 2 has joined\n", _printed(SAY))
+
+
+@pytest.mark.parametrize(
+    ("level", "expected"),
+    [
+        ("DEBUG", "raft:10 raft:30 gateway:10 gateway:30 asyncio:30"),
+        ("WARNING", "raft:30 gateway:30 asyncio:30"),
+        ("ERROR", ""),
+    ],
+)
+def test_the_level_applies_to_all_loggers_but_no_library_logs_debug(level, expected):
+    script = f"""
+log_to_stderr(level=logging.{level})
+for name in ("flo.raft", "flo.gateway", "asyncio"):
+    for level in (logging.DEBUG, logging.WARNING):
+        logging.getLogger(name).log(level, "%s:%d", name.removeprefix("flo."), level)
+"""
+    assert [line.split()[-1] for line in _printed(script).splitlines()] == expected.split()
 
 
 def test_json_has_one_line_for_each_message() -> None:
