@@ -15,7 +15,7 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, TemporaryFile
 from typing import NamedTuple
 
 _ROOT = Path(__file__).parents[1]
@@ -115,7 +115,14 @@ def _step(tree: Path, title: str, *command: str) -> None:
     began = time.monotonic()
     environment = {name: text for name, text in os.environ.items() if not name.startswith("FLO_")}
     environment["PYTHONPATH"] = str(tree)
-    if subprocess.call([sys.executable, "-m", *command], cwd=tree, env=environment):
+    # Shown only after a failure: the recorded programs log errors on purpose.
+    with TemporaryFile("w+", errors="replace") as log:
+        python = [sys.executable, "-m", *command]
+        exit_code = subprocess.call(python, cwd=tree, env=environment, stdout=log, stderr=log)
+        log.seek(0)
+        printed = log.read()
+    if exit_code:
+        sys.stderr.write(printed)
         raise ReleaseError(f"`python -m {command[0]}` failed: fix the error above, and try again")
     _say(f"  done in {time.monotonic() - began:.0f} s")
 

@@ -112,9 +112,10 @@ def assert_fails_without_a_trace(root, git, message):
     assert len(git("worktree", "list").splitlines()) == 1
 
 
-def test_a_failed_step_changes_nothing(repository, git):
-    root = repository({"scripts/__init__.py": "", "scripts/reference.py": "raise SystemExit(1)"})
+def test_a_failed_step_changes_nothing(repository, git, capsys):
+    root = repository({"scripts/__init__.py": "", "scripts/reference.py": "1 / 0"})
     assert_fails_without_a_trace(root, git, "scripts.reference` failed")
+    assert "ZeroDivisionError" in capsys.readouterr().err
 
 
 def test_no_step_may_overwrite_a_file(repository, git, steps):
