@@ -262,6 +262,7 @@ class Node:
         try:
             if self._failure is None:
                 await self._core.hand_over()
+                await self._core.end_waits()
                 self._connector.refuse(refusals.STOPPING)
                 await self._drain()
             # After a failure the client stays open until `stop`, as its errors then name the cause.

@@ -40,6 +40,7 @@ from cluster.monitor.sources import Sources
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
 from cluster.raft.types import InvariantBrokenError
+from cluster.routing import draining
 from cluster.upkeep.damage import RepairAdvice
 from cluster.upkeep.scrubbing import Scrubbing
 from cluster.util.addresses import Address
@@ -79,6 +80,7 @@ class NodeCore:
         self._clock = clock or SystemClock()
         self._on_failure = on_failure
         self._failed = False
+        self._has_ended_waits = False
         self._launch_engine = engine
         self.engine: Supervisor | None = None
         api = Address(config.listen.host, config.ironflow_port)
@@ -141,12 +143,23 @@ class NodeCore:
         if not self._failed:
             await self._parts.leadership.hand_over_all(_HAND_OVER_S)
 
+    async def end_waits(self) -> None:
+        """The first step of `stop`, for a caller that closes a client inside the node before."""
+        if not self._has_ended_waits:
+            self._has_ended_waits = True
+            await draining.end_waits(self._parts.dispatcher, self._drain_s)
+
+    @property
+    def _drain_s(self) -> float:
+        return 0.0 if self._failed else self.config.limits.connection_close_s
+
     async def stop(self) -> None:
         """Closes all connections and the data. Call `hand_over` first."""
         await self._stop_engine()
-        self._parts.dispatcher.send_away()
+        await self.end_waits()
         await self._gateway.close()
         await self._http.close()
+        await draining.finish_releases(self._parts.dispatcher, self._drain_s)
         if self._tick_timer is not None:
             self._tick_timer.cancel()
         await self._network.close()

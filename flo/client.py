@@ -122,6 +122,7 @@ class FloClient:
         _check_limits(in_flight_max, retry, timeout_ms)
         endpoints = parse_endpoints(endpoint)
         context = context_of(tls, is_asked_for=asks_for_tls(endpoint))
+        is_remote = connector is None
         connector, stays = connector_of(connector, checked_key(key), context)
         # For a view, the client that it was made from, which alone holds the connections.
         self._origin = self
@@ -135,6 +136,7 @@ class FloClient:
             tracing=tracing,
             stays=stays,
             cluster_identity=checked_identity(cluster_identity),
+            recovers_takes=is_remote,
         )
         self._link: Link | None = None
         self._opening = asyncio.Lock()

@@ -41,7 +41,8 @@ class Limits:
     it reads nothing for `connection_stall_s`, it is disconnected."""
     connection_stall_s: float = 30.0
     connection_close_s: float = 2.0
-    """How long a stopping node waits for its clients to read their last answers."""
+    """How long a stopping node waits for its clients to read their last answers. It waits as long
+    for takes in progress before that, and for the release of unsent deliveries afterwards."""
     connections_max: int = 10_000
     requests_bytes_max: int = 64 << 20
     """Maximum bytes of all clients' requests that are incomplete or waiting to run; beyond it,

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 from cluster.doors.given import Given, give_back, is_repeatable
@@ -10,7 +11,8 @@ from cluster.gate.refusals import ANSWER_UNUSABLE, UNREAD_FULL
 from flo.wire.messages import core as wire
 from flo.wire.messages.access import Auth
 from flo.wire.messages.core import CancelWait
-from flo.wire.messages.deliveries import REPORTS, TAKES, without_deliveries
+from flo.wire.messages.deliveries import REPORTS, TAKES, delivers, without_deliveries
+from flo.wire.messages.redis import RedisReplies, RedisTake
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Refusal
 
@@ -58,6 +60,8 @@ class _Slot:
         assert received is not None, "the door has answered itself"
         if type(received.body) in TAKES:
             answer = answers.deliver(self, received, answer)
+        elif type(received.body) is RedisTake and _has_popped(answer):
+            answers.note_delivery()
         if received.context is not None and received.context.pings:
             answers.pinging -= 1
         try:
@@ -74,6 +78,10 @@ class _Slot:
             self.call = None
             answers.blocked.discard(self)
         answers.add(frame, in_order=received.in_order)
+
+
+def _has_popped(answer: "Answer") -> bool:
+    return isinstance(answer, RedisReplies) and any(answer.replies)
 
 
 def _may_be_refused(received: "Received", answer: "Answer") -> bool:
@@ -111,6 +119,7 @@ class ClientAnswers:
         "_written_bytes",
         "blocked",
         "caller",
+        "delivered_at",
         "is_gone",
         "is_paused",
         "pinging",
@@ -152,6 +161,8 @@ class ClientAnswers:
         self.is_paused = False
         """The client does not read its answers: run no more of its requests."""
         self._given = Given(gateway.router)
+        self.delivered_at = -inf
+        """When an answer last delivered something that the client cannot ask for again."""
         self.is_gone = False
         """Nothing may be delivered to the client any more."""
         self.pinging = 0
@@ -192,7 +203,7 @@ class ClientAnswers:
                 held.settled(body)
         if not pings and self.blocked and received.in_order and type(body) in REPORTS:
             # The answer to this one must follow that of the blocked request.
-            self._stop_taking()
+            self.stop_taking()
         elif self.blocked and type(body) is Auth:
             self.stop_blocking()  # Or they would outlast a withdrawal of the former key.
         call = router.run(received, slot)
@@ -209,11 +220,17 @@ class ClientAnswers:
             if request_id is None or received.request_id == request_id:
                 call.stop_waiting()
 
-    def _stop_taking(self) -> None:
+    def stop_taking(self) -> None:
+        """Unblocks the takes of a client that sends no pings, and so cannot be sent away."""
         for slot in list(self.blocked):
             received, call = slot.received, slot.call
-            if call is not None and received is not None and type(received.body) in TAKES:
+            if call is None or received is None or type(received.body) not in TAKES:
+                continue
+            if received.context is None or not received.context.pings:
                 call.stop_waiting()
+
+    def note_delivery(self) -> None:
+        self.delivered_at = self._gateway.loop.time()
 
     def deliver(self, slot: _Slot, received: "Received", answer: "Answer") -> "Answer":
         """Notes what an answer delivers. If the client is gone, returns it to where it came from,
@@ -221,8 +238,10 @@ class ClientAnswers:
         if is_repeatable(received):
             return answer
         if self.is_gone:
-            taken = give_back(self._gateway.router, received.body, answer)
+            taken = give_back(self._gateway.router, received.body, answer, received.context)
             return without_deliveries(answer) if taken else answer
+        if delivers(answer):
+            self.note_delivery()
         context = received.context
         is_heard = context is None or not context.pings or self._presence.is_sure
         self._given.add(slot, received.body, answer, context, is_heard=is_heard)
@@ -390,6 +409,8 @@ class ClientAnswers:
     def lose(self) -> None:
         """Unblocks requests of a disconnected client, and drops all answers. What they deliver goes
         back."""
+        if self._gateway.is_stopping:
+            self._given.heard()  # As in `finish`.
         self._given.sent(self._written_bytes - self._unsent_bytes())
         self._transport = None
         self._presence.end()

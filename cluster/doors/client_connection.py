@@ -417,6 +417,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._closing = True
         if self._pusher is not None or self._requests.serial is not None:
             self._answers.stop_blocking()
+        else:
+            self._answers.stop_taking()
         if not self._answers.unanswered and not self._requests.are_pending:
             self._close_transport()
 
@@ -436,19 +438,35 @@ class ClientConnection(asyncio.BufferedProtocol):
         if not may_linger or not self._gateway.may_linger(self):
             self._close_transport()
             return
-        self._transport.write_eof()
-        self._resume_reading()
-        self._linger_timer = self._gateway.loop.call_later(
-            self._gateway.limits.connection_close_s, self._transport.abort
-        )
+        self._linger(self._gateway.limits.connection_close_s, self._transport.abort)
+
+    def _linger(self, seconds: float, end: "Callable[[], None]") -> None:
+        self._linger_timer = self._gateway.loop.call_later(seconds, end)
+        try:
+            self._transport.write_eof()
+        except OSError:  # The client has reset the connection.
+            self._transport.abort()
+        else:
+            self._resume_reading()
 
     def _close_transport(self) -> None:
-        """Closes the connection after everything that is written has been sent."""
-        self._answers.finish()
+        """Closes the connection after everything that is written has been sent.
+
+        A reset could discard a recent delivery, as described in `_end`. So a stopping node lets
+        the client close first.
+        """
+        gateway, transport, answers = self._gateway, self._transport, self._answers
+        answers.finish()
         farewell = b"" if self._pusher is None else self._pusher.farewell()
-        if farewell and not self._transport.is_closing():
-            self._transport.write(farewell)
-        self._transport.close()
+        is_open = self._linger_timer is None and not transport.is_closing()
+        if farewell and is_open:
+            transport.write(farewell)
+        if gateway.is_stopping and is_open and not answers.is_gone:
+            left_s = answers.delivered_at + gateway.limits.connection_close_s - gateway.loop.time()
+            if left_s > 0 and transport.can_write_eof():
+                self._linger(left_s, transport.close)
+                return
+        transport.close()
 
     def _fell_silent(self) -> None:
         if self._read_paused:

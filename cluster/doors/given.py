@@ -6,15 +6,19 @@ never gets the answer, nobody works on them, and they would wait for the end of 
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Protocol
 
 from cluster.doors.held import Held
 from cluster.gate.ask import Ask, Asker
+from cluster.gate.counts import OWN
+from cluster.routing.node_sessions import has_exclusive_session
 from cluster.services.relay import ignore
 from flo.wire.messages.deliveries import report
 from flo.wire.messages.group import GroupSettle
 from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.releases import lacks_session, release_context
 
 if TYPE_CHECKING:
     from cluster.doors.runner import RequestRunner
@@ -22,33 +26,45 @@ if TYPE_CHECKING:
     from flo.wire.messages.core import Body, CallContext
     from flo.wire.messages.deliveries import Settle
 
-_ASKER = Asker()
+_ASKER = Asker(door=OWN)
 
 
 def is_repeatable(ask: Ask) -> bool:
     """Whether the client gets the same answer when it repeats the request, so that what this one
-    delivers must not go to somebody else. Requests that block do not use the client's session."""
+    delivers must not go to somebody else. After a request that blocks, the client only repeats it
+    to release that."""
     context = ask.context
     if context is None or not context.session or context.sequence is None:
         return False
     return not getattr(ask.body, "wait_ms", 0)
 
 
-def give_back(router: RequestRunner, request: Body, answer: Answer) -> bool:
+def give_back(
+    router: RequestRunner, request: Body, answer: Answer, context: CallContext | None = None
+) -> bool:
     """Returns what `answer` delivers, without counting the deliveries; false if that is nothing."""
     unseen = report(request, answer, Outcome.UNSEEN)
     if unseen is None:
         return False
-    _settle(router, unseen)
+    _settle(router, unseen, context)
     return True
 
 
-def _settle(router: RequestRunner, outcomes: Settle) -> None:
+def _settle(router: RequestRunner, outcomes: Settle, take: CallContext | None = None) -> None:
     if isinstance(outcomes, GroupSettle):
         # With its name, a consumer that is gone would renew its lease on an exclusive group.
         outcomes = outcomes._replace(consumer=b"")
     # If it fails, the leases end by themselves.
-    router.run(Ask(outcomes, None, _ASKER), ignore)
+    if has_exclusive_session(take):
+        ask = Ask(outcomes, release_context(take, outcomes), _ASKER)
+        router.run(ask, partial(_check_session, router, outcomes))
+    else:
+        router.run(Ask(outcomes, None, _ASKER), ignore)
+
+
+def _check_session(router: RequestRunner, outcomes: Settle, answer: Answer) -> None:
+    if lacks_session(answer):
+        _settle(router, outcomes)
 
 
 class Place(Protocol):
@@ -63,9 +79,12 @@ class Place(Protocol):
 class _Delivery:
     """An answer with deliveries that the client may not have."""
 
-    __slots__ = ("end", "is_heard", "place", "unseen")
+    __slots__ = ("context", "end", "is_heard", "place", "unseen")
 
-    def __init__(self, place: Place, unseen: Settle, *, is_heard: bool) -> None:
+    def __init__(
+        self, place: Place, unseen: Settle, context: CallContext | None, *, is_heard: bool
+    ) -> None:
+        self.context = context
         self.place = place
         self.unseen = unseen
         self.end = 0
@@ -110,7 +129,7 @@ class Given:
         unseen = report(body, answer, Outcome.UNSEEN)
         if unseen is None:
             return
-        self.unsure.append(_Delivery(place, unseen, is_heard=is_heard))
+        self.unsure.append(_Delivery(place, unseen, context, is_heard=is_heard))
         if context is not None and (context.returns or context.expires):
             expires = not context.returns
             if expires not in self.held:
@@ -141,7 +160,7 @@ class Given:
         unsure, self.unsure = self.unsure, []
         held, self.held = self.held.values(), {}
         for each in unsure:
-            _settle(self._router, each.unseen)
+            _settle(self._router, each.unseen, each.context)
             for some in held:
                 some.settled(each.unseen)
         if not is_stopping:

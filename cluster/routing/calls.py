@@ -230,12 +230,18 @@ class Call(WaitingWaiter):
         elif not self.ambiguous:
             self._finish_empty((EMPTY, self.args))
 
+    @property
+    def can_be_sent_away(self) -> bool:
+        """Whether a refusal may end its wait. Only Flo's client sends deadlines; its takes end
+        even if it runs inside this node, where nobody could settle what they deliver."""
+        return self.may_wait_elsewhere or (self.is_write and self.alone_until != inf)
+
     def send_away(self) -> None:
         """This node stops. If the client can go on at another one, the call waits neither for data
         nor for a majority: the client's other requests wait until its connection closes."""
         if self.alone_until != inf:
             self.alone_until = 0.0
-        if self.may_wait_elsewhere and self.wait_until:
+        if self.wait_until and self.can_be_sent_away:
             self.is_sent_away = True
             self.stop_waiting()
 

@@ -15,7 +15,7 @@ from cluster.routing.calls import Call, CallOwner, Outcome
 from cluster.routing.deadlines import Deadlines
 from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
 from cluster.routing.messages import TOO_LARGE_FOR_PEER
-from cluster.routing.node_sessions import NodeSession, WaitSessions
+from cluster.routing.node_sessions import NodeSession, WaitSessions, has_exclusive_session
 from cluster.routing.overtime import Overtime
 from cluster.routing.parked import Parked
 from cluster.routing.reach import Reach
@@ -76,6 +76,7 @@ class Dispatcher(CallOwner):
         self._hints: dict[int, NodeId] = dict.fromkeys(replicas, 0)
         self._parked = Parked()
         self._deadlines = Deadlines()
+        self._is_stopping = False
 
         def make(partition: int) -> NodeSession:
             return NodeSession(partition, rng, self._open_session)
@@ -98,16 +99,18 @@ class Dispatcher(CallOwner):
         """Runs a command exactly once, or answers that it did not run, or that it may have run.
 
         Returns the call if it is still unanswered. A call that may block, for at most `wait_s`
-        seconds, gets a session of this node for itself, whatever the context says: in a shared
-        session, the results of all later commands would have to be kept meanwhile.
+        seconds, needs a session for itself: in a shared one, the results of all later commands
+        would have to be kept meanwhile. It gets one of this node, unless Flo's client has sent one.
         """
         size = bytes_of(args)
         call = self._call(partition, code, args, context, done, size=size, wait_s=wait_s)
         if call is None:
             return None
         call.is_write = True
+        if self._is_stopping and self._turn_away(call):
+            return None
         # Session 0 means no session: the command would run again with each retry.
-        if wait_s:
+        if wait_s and not has_exclusive_session(context):
             session = self._wait_sessions[partition].take(self.clock.monotonic())
         elif context is not None and context.session and context.sequence is not None:
             call.session, call.sequence = context.session, context.sequence
@@ -137,6 +140,8 @@ class Dispatcher(CallOwner):
         """
         call = self._call(partition, code, args, context, done, wait_s=wait_s)
         if call is None:
+            return None
+        if self._is_stopping and self._turn_away(call):
             return None
         call.stale = not wait_s and context is not None and context.stale
         self.try_now(call)
@@ -226,9 +231,15 @@ class Dispatcher(CallOwner):
             call.expire()
 
     def send_away(self) -> None:
-        """Call it when this node stops; see `Call.send_away`."""
+        """Call it when this node stops; see `Call.send_away`. It also applies to later calls."""
+        self._is_stopping = True
         for call in self._deadlines.calls():
             call.send_away()
+
+    def answerable_calls(self) -> list[Call]:
+        """The unanswered calls that wait neither for data nor for nodes that are unreachable."""
+        calls = [call for call in self._deadlines.calls() if not call.wait_until]
+        return [call for call in calls if not self._reach.is_cut_off(call.partition)]
 
     def leader_of(self, partition: int) -> NodeId:
         """The leader as far as this node knows, 0 if unknown."""
@@ -319,6 +330,10 @@ class Dispatcher(CallOwner):
             # The result, or the end of the wait, must arrive before the deadline.
             call.wait_until = now + min(wait_s, timeout_s - min(_MARGIN_S, timeout_s / 10))
         return call
+
+    def _turn_away(self, call: Call) -> bool:
+        call.send_away()
+        return call.finished
 
     def try_now(self, call: Call) -> None:
         """Submits a call here, or forwards it to another node."""

@@ -21,6 +21,7 @@ from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
     from cluster.routing.calls import Call, Outcome
+    from flo.wire.messages.core import CallContext
 
 _TIMEOUTS = (Reason.LEADER_UNKNOWN, Reason.ANSWER_LOST)
 _SLACK_MS = 60_000
@@ -31,6 +32,13 @@ only queues, or finds nothing at another node, does not show whether its session
 
 def new_token(rng: Random) -> int:
     return rng.getrandbits(63) | HIDDEN_TOKEN
+
+
+def has_exclusive_session(context: "CallContext | None") -> bool:
+    """Whether a blocking call comes with a session that serves no other call meanwhile."""
+    if context is None or not (context.pings and context.session and context.sequence):
+        return False
+    return context.floor == context.sequence
 
 
 class NodeSession:

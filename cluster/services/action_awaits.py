@@ -77,6 +77,8 @@ class _Await:
         self._past = past
         self._body = body
         self._context = without_session(ask.context)
+        self._first_context = ask.context
+        """For the partition of the first action, where the client may have a session."""
         self._done: DoneCallback | None = done
         self._until = relay.clock.monotonic() + body.wait_ms / 1000
         self._homes: dict[int, list[Served]] = {}
@@ -152,7 +154,8 @@ class _Await:
             take = RunTake(
                 body.namespace, home, served, body.worker, 1, self._labels, suspects, wait_ms
             )
-            call = self._relay.send(take, self._context, partial(self._taken, home))
+            context = self._first_context if home == next(iter(self._homes)) else self._context
+            call = self._relay.send(take, context, partial(self._taken, home))
             if home in takes:
                 takes[home] = call
         if takes and len(takes) < len(partitions):

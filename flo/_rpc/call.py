@@ -68,6 +68,7 @@ class Call:
         "deadline",
         "era",
         "expires",
+        "is_recovering",
         "is_write",
         "may_have_run",
         "partition",
@@ -107,6 +108,8 @@ class Call:
         """What it delivers comes back when the connection ends."""
         self.expires = expires
         """It comes back soon after that, unless its leases were renewed."""
+        self.is_recovering = False
+        """The answer to a blocking take was lost. The next try asks for it, and does not block."""
         self.attempts = 0
         self.channel: Channel | None = None
         # Set for a write once it has a sequence number. Floor and sequence number stay the same for
@@ -146,6 +149,8 @@ class Call:
             return self.body
         # Every body that can block has the field. 0 would not block at all.
         waiting = cast(KvGet, self.body)
+        if self.is_recovering:
+            return waiting._replace(wait_ms=0)
         left_ms = ceil(self._wait_left_s(remaining_s) * 1000)
         if 0 < waiting.wait_ms <= left_ms:
             return waiting
@@ -172,6 +177,8 @@ class Call:
             return context
         sequence, floor = self.sequence
         fields = (session.session_id, sequence, floor, False, ms, detailed, False, False, False)
+        if self.wait_s and not self.is_recovering:
+            fields = (*fields[:7], self.returns, self.expires)
         return build(CallContext, fields)
 
     def _wait_left_s(self, remaining_s: float) -> float:

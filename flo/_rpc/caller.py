@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from functools import partial
 from threading import get_ident
 from time import time_ns
 from typing import Final, TypeVar, cast
@@ -37,8 +39,9 @@ from flo.wire.messages.core import (
     Result,
     SessionOpened,
 )
-from flo.wire.messages.deliveries import TAKES, report
+from flo.wire.messages.deliveries import TAKES, delivers, report
 from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.releases import RELEASE_MS, lacks_session, release_context
 from flo.wire.status import Ran, Reason, Refusal
 
 # One day, also used for any longer timeout.
@@ -46,7 +49,8 @@ TIMEOUT_MS_MAX = 86_400_000
 # With less time left, another try cannot succeed.
 _TRY_MIN_S = 0.02
 _MOVE_MIN_S = 0.1
-_GIVE_BACK_MS = 10_000
+# How long a take waits for the release of what it has recovered, so that it gets the same again.
+_RELEASE_WAIT_S = 2.0
 # A node times out at most this share of a call's time before the client (see `Call.context`), plus
 # a small margin.
 _LEADER_WAIT_SHARE = 0.15
@@ -59,7 +63,8 @@ _T = TypeVar("_T")
 class Caller:
     """Makes calls. Beyond `in_flight_max`, further calls queue in order of arrival.
 
-    `watch` is notified of every call of the program; None costs nothing.
+    `watch` is notified of every call of the program; None costs nothing. With `recovers_takes`,
+    blocking takes have sessions; a client inside a node loses no answers, and needs none.
     """
 
     def __init__(
@@ -71,6 +76,8 @@ class Caller:
         retry: RetryPolicy,
         in_flight_max: int,
         watch: CallWatch | None = None,
+        spawn: Callable[[Callable[[], Coroutine[None, None, None]]], None],
+        recovers_takes: bool,
     ) -> None:
         self._router = router
         self.partition_of = router.partition_of
@@ -80,6 +87,8 @@ class Caller:
         self._retry = retry
         self._in_flight_max = in_flight_max
         self._watch = watch
+        self._spawn = spawn
+        self._recovers_takes = recovers_takes and retry.max_attempts > 1
         self.tracer = None if watch is None else watch.tracer
         self.slots = Slots(in_flight_max)
         self.home = Home()
@@ -243,6 +252,8 @@ class Caller:
         if not self.slots.take():
             await self._wait_for_slot(call)
         try:
+            if call.wait_s and self._recovers_takes and type(call.body) in TAKES:
+                return await self._run_take(call, cast(int, call.partition))
             while True:
                 reply = await self._attempt(call)
                 if not isinstance(reply, _FAILED):
@@ -252,6 +263,47 @@ class Caller:
             if call.copies is None:
                 call.leave()
             self.slots.release()
+
+    async def _run_take(self, call: Call, partition: int) -> Result:
+        """Runs a blocking take in a session of its own, which keeps an answer that gets lost."""
+        sessions = self.sessions
+        while True:
+            session = sessions.borrow(partition)
+            if session is None:
+                opening = sessions.open_exclusive(partition, call.deadline)
+                session = await self._within(call, opening, self._no_session_message)
+            call.enter(session)
+            try:
+                result = await self._take_in(session, call)
+            finally:
+                call.leave()
+                sessions.put_back(partition, session)
+            if result is not None:
+                return result
+            call.attempts -= 1
+            call.is_recovering, call.channel = False, None
+
+    async def _take_in(self, session: Session, call: Call) -> Result | None:
+        """Tries with one sequence number; None if the take must begin again.
+
+        Recovered leases are released and taken anew, not used: the node of the lost try may
+        release them too, and then two consumers would have them.
+        """
+        while isinstance(reply := await self._attempt(call), _FAILED):
+            if lacks_session(reply):
+                self.sessions.discard(cast(int, call.partition), session)
+                return None
+            await self._recover(call, reply)
+            if not isinstance(reply, Refusal) or reply.ran is not Ran.NO:
+                call.is_recovering = True
+        if not call.is_recovering:
+            return reply
+        release = self._give_back(call, reply)
+        if release is None:
+            return reply if delivers(reply) else None
+        left_s = call.deadline - self._loop.time()
+        await asyncio.wait((release,), timeout=min(left_s / 2, _RELEASE_WAIT_S))
+        return None
 
     async def _attempt(self, call: Call, channel: Channel | None = None) -> Reply:
         """Sends the request, on `channel` if given, and waits for the outcome."""
@@ -279,16 +331,37 @@ class Caller:
             return await reply
         except asyncio.CancelledError:
             if reply.done() and not reply.cancelled():
-                self._give_back(call.body, reply.result(), channel)
+                self._give_back(call, reply.result())
             raise
         finally:
             del waiting[reply]
 
-    def _give_back(self, body: Body, reply: Reply, channel: Channel) -> None:
-        """Returns what was delivered in the moment in which the caller was cancelled."""
-        unseen = report(body, reply, Outcome.UNSEEN)
-        if unseen is not None:
-            channel.send(unseen, CallContext(deadline_ms=_GIVE_BACK_MS))
+    def _give_back(self, call: Call, reply: Reply) -> "asyncio.Future[Reply] | None":
+        """Releases what the latest try has leased, if anything: the program does not get it."""
+        unseen = report(call.body, reply, Outcome.UNSEEN)
+        if unseen is None or call.channel is None:
+            return None
+        # Only a recovered answer may have been released by somebody else.
+        context = release_context(call.context(0) if call.is_recovering else None, unseen)
+        release = call.channel.send(unseen, context)
+        release.add_done_callback(lambda _: self.check_release(unseen, context, release.result()))
+        return release
+
+    def check_release(self, unseen: Body, context: CallContext, reply: Reply) -> None:
+        """Repeats a failed release at any node: one that stops reads no more requests."""
+        if isinstance(reply, _FAILED):
+            call = self._plain_call(unseen, RELEASE_MS)
+            if context.session and context.sequence:
+                call.session, call.sequence = Session(context.session), (context.sequence, 1)
+            self._spawn(partial(self._release, call))
+
+    async def _release(self, call: Call) -> None:
+        with suppress(FloError):  # Then the leases end by themselves.
+            while isinstance(reply := await self._attempt(call), _FAILED):
+                if call.session is not None and lacks_session(reply):
+                    call.session = None
+                else:
+                    await self._recover(call, reply)
 
     async def _recover(self, call: Call, reply: Refusal | Lost | Expired) -> None:
         """Returns after a pause if the call should be retried; otherwise raises its error."""

@@ -27,10 +27,12 @@ from flo.wire.errors import ProtocolError as WireError
 from flo.wire.messages.core import Body, CallContext, CancelWait, Ping
 from flo.wire.messages.deliveries import TAKES, report
 from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.releases import WITHOUT_SESSION, lacks_session, release_context
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     import socket
+    from collections.abc import Callable
     from ssl import SSLContext
 
 # Higher than a client's in-flight limit: requests of cancelled calls stay here until they are
@@ -50,7 +52,6 @@ PING_INTERVAL_S = 5.0
 # After a longer silence, the node wants a sign that an answer with messages has arrived. It asks
 # for one after 2 s, so it gets it in any case.
 _SIGN_AFTER_S = 1.0
-_RETURN_MS = 10_000
 _TLS_ALERT = b"\x15\x03"
 _NOT_OWN = (
     "it is not this machine, and the cluster's secret is not sent there without TLS: run this on a"
@@ -131,12 +132,14 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         self._long: dict[int, int] = {}
         """Lengths of requests that may exceed the server's frame limit, which it refuses without
         their id."""
-        self._waiting: set[int] = set()
+        self._waiting: dict[int, CallContext] = {}
         """Requests that may wait at the node."""
         self._taking: dict[int, Body] = {}
         """Requests that lease messages or records."""
         self._returning: set[asyncio.Future[Reply]] = set()
         """Reports that give back what was taken for callers that have gone."""
+        self.on_release: Callable[[Body, CallContext, Reply], None] | None = None
+        """Called with each of those reports when it is answered or lost."""
         self._progress = asyncio.Event()
         """Set whenever one of these is answered. Clear it before waiting."""
         self._ping_timer: asyncio.TimerHandle | None = None
@@ -207,7 +210,7 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         if len(frame) > REQUEST_BYTES_MAX_DEFAULT:
             self._long[request_id] = len(frame)
         if wait_ms:
-            self._waiting.add(request_id)
+            self._waiting[request_id] = context
             reply.add_done_callback(partial(self._end_wait, request_id))
             self._ping_later()
         if type(body) in TAKES:
@@ -353,8 +356,8 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
             self.send(CancelWait(request_id), CallContext(deadline_ms=_CANCEL_MS))
 
     def _is_wanted(self, request_id: int, reply: "asyncio.Future[Reply]") -> bool:
-        """Whether a caller gets what the request took: here, or by its session at another node. A
-        request that waits has no session."""
+        """Whether a caller gets what the request took: here, or by its session at another node. The
+        caller of a request that waits may have asked its session before this took anything."""
         if not reply.done():
             return True
         is_moved = not reply.cancelled() and isinstance(reply.result(), Moved)
@@ -362,20 +365,29 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
 
     def _end_taking(self, request_id: int, result: Reply, *, is_wanted: bool) -> None:
         """Gives back what was taken for a caller that has gone."""
-        self._waiting.discard(request_id)
+        context = self._waiting.pop(request_id, None)
         body = self._taking.pop(request_id, None)
         unseen = None if body is None else report(body, result, Outcome.UNSEEN)
         if unseen is not None and not is_wanted:
-            returning = self.send(unseen, CallContext(deadline_ms=_RETURN_MS))
-            self._returning.add(returning)
-            returning.add_done_callback(self._end_returning)
+            self._release(unseen, release_context(context, unseen))
         elif unseen is not None and self._loop.time() - self._last_sent_s > _SIGN_AFTER_S:
             # Sent before the caller runs, which may keep the event loop busy.
             self.send(Ping(), CallContext(deadline_ms=_CANCEL_MS))
         self._progress.set()
 
-    def _end_returning(self, reply: "asyncio.Future[Reply]") -> None:
+    def _release(self, unseen: Body, context: CallContext) -> None:
+        returning = self.send(unseen, context)
+        self._returning.add(returning)
+        returning.add_done_callback(partial(self._end_returning, unseen, context))
+
+    def _end_returning(
+        self, unseen: Body, context: CallContext, reply: "asyncio.Future[Reply]"
+    ) -> None:
         self._returning.discard(reply)
+        if context.session and lacks_session(reply.result()):
+            self._release(unseen, WITHOUT_SESSION)
+        elif self.on_release is not None:
+            self.on_release(unseen, context, reply.result())
         self._progress.set()
 
     def _ping_later(self) -> None:

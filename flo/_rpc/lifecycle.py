@@ -2,10 +2,12 @@
 `Caller`."""
 
 import asyncio
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 
 from flo._rpc.call_events import CallWatch
 from flo._rpc.caller import Caller, timeout_s
+from flo._rpc.connection import Connection
 from flo._rpc.discovery import Roster
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.failover import Detours
@@ -40,6 +42,7 @@ class LinkSettings:
     stays: bool = False
     """Whether it connects to the `endpoints` alone."""
     cluster_identity: str | None = None
+    recovers_takes: bool = False
 
 
 class Link:
@@ -64,7 +67,7 @@ class Link:
             settings.endpoints,
             self._connector,
             self._tasks,
-            self._router.changed,
+            self._channels_changed,
             reporter=reporter,
             stays=settings.stays,
             unconfirmed=self._connector.unconfirmed,
@@ -77,6 +80,8 @@ class Link:
             retry=settings.retry,
             in_flight_max=settings.in_flight_max,
             watch=CallWatch(reporter, tracer) if watched else None,
+            spawn=self._spawn,
+            recovers_takes=settings.recovers_takes,
         )
 
     @property
@@ -192,6 +197,16 @@ class Link:
             for each in asking:
                 each.cancel()
             await asyncio.gather(*asking, return_exceptions=True)
+
+    def _channels_changed(self) -> None:
+        self._router.changed()
+        for channel in self.pool.channels:
+            if isinstance(channel, Connection):
+                channel.on_release = self.caller.check_release
+
+    def _spawn(self, work: Callable[[], Coroutine[None, None, None]]) -> None:
+        if self._tasks.is_open:
+            self._tasks.spawn(work(), "flo release")
 
     def _forget_sessions(self) -> None:
         self.caller.sessions.discard_all()

@@ -7,11 +7,14 @@ result, and one below the floor never runs.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from time import monotonic
 
 # Limit on the results that replicas keep for one session. Beyond it a new session is opened, as one
 # long call would hold the floor, and with it all later results.
 WINDOW_MAX = 32_768
 _NEVER_GIVEN = (1 << 63) - 1
+# Replicas forget a session after ten idle minutes, and a take may block for five without using it.
+_EXCLUSIVE_S = 240.0
 
 
 class Session:
@@ -62,6 +65,9 @@ class Sessions:
         self._open = open_session
         self._current: dict[int, Session] = {}
         self._locks: dict[int, asyncio.Lock] = {}
+        self._exclusive: dict[Session, float] = {}
+        """Sessions of blocking takes, and until when each may be used."""
+        self._idle: dict[int, list[Session]] = {}
 
     def current(self, partition: int) -> Session | None:
         """The current session, unless there is none or it is full."""
@@ -78,18 +84,41 @@ class Sessions:
                 self._current[partition] = session
             return session
 
+    def borrow(self, partition: int) -> Session | None:
+        """A session that no other call uses until `put_back`; None if one must be opened."""
+        idle = self._idle.get(partition)
+        while idle:
+            session = idle.pop()
+            if monotonic() < self._exclusive[session]:
+                return session
+            del self._exclusive[session]
+        return None
+
+    async def open_exclusive(self, partition: int, deadline: float) -> Session:
+        """Opens and borrows one. Raises the errors of `open_session`."""
+        session = Session(await self._open(partition, deadline))
+        self._exclusive[session] = monotonic() + _EXCLUSIVE_S
+        return session
+
+    def put_back(self, partition: int, session: Session) -> None:
+        if session in self._exclusive:
+            self._idle.setdefault(partition, []).append(session)
+
     def discard(self, partition: int, session: Session) -> None:
         """Removes a session that the cluster does not know (any more)."""
         if self._current.get(partition) is session:
             del self._current[partition]
+        self._exclusive.pop(session, None)
 
     def discard_all(self) -> None:
         """Removes all sessions after the number of partitions has changed."""
         self._current.clear()
+        self._exclusive.clear()
+        self._idle.clear()
 
     def invalidate_all(self) -> None:
         """Removes all sessions after a change of the cluster, where their ids may be those of other
         clients. A write that is under way is told that its session is unknown."""
-        for session in self._current.values():
+        for session in (*self._current.values(), *self._exclusive):
             session.session_id = _NEVER_GIVEN
-        self._current.clear()
+        self.discard_all()

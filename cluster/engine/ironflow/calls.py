@@ -61,6 +61,10 @@ class Site(Protocol):
         """Runs work beside the calls, until it ends or the engine stops."""
         ...
 
+    def finish(self, work: Coroutine[Any, Any, None]) -> None:
+        """The same for work that gives leases back: a stopping engine waits for it."""
+        ...
+
 
 class Call(NamedTuple):
     """The handler of a call is cancelled when its client goes away."""

@@ -26,6 +26,7 @@ from cluster.engine.ironflow.http.connections import (
 )
 from cluster.engine.ironflow.http.http_2 import ALPN, Http2Connection
 from cluster.engine.ironflow.routes import ROUTES
+from cluster.engine.ironflow.runs.feeds import OpenFeeds
 from flo.functions._store.gateway import Gateway
 
 CONNECTIONS_MAX = 8_192
@@ -33,6 +34,8 @@ CONNECTIONS_MAX = 8_192
 LOOK_S = 1.0
 FINISH_S = 0.3
 """At a stop, calls get so long to finish, and the rest as long again to be cancelled."""
+RELEASE_S = 0.6
+"""Then the leases that no client has get so long to be released."""
 _ACCEPTS_PER_TURN = 64
 _FRAME_BYTES_MAX = 64 << 10
 """Of what a client sends on a WebSocket."""
@@ -136,6 +139,7 @@ class Server:
 
     async def _stop(self) -> None:
         state = self._state
+        self._api.part(OpenFeeds).close()
         try:
             if self._opening:
                 await asyncio.wait(self._opening, timeout=FINISH_S)
@@ -150,9 +154,17 @@ class Server:
             for connection in list(state.connections):
                 connection.transport.abort()
         await asyncio.sleep(0)  # The connections learn of it, and cancel their calls.
-        for tasks in (self._opening, state.tasks, self._api.tasks):
-            for task in tasks:
-                if not task.cancelling():
-                    task.cancel()
-            if tasks:
-                await asyncio.wait(tasks, timeout=FINISH_S)
+        await _cancel(self._opening)
+        await _cancel(state.tasks)
+        await _cancel(self._api.tasks - self._api.finishing)
+        if self._api.finishing:
+            await asyncio.wait(self._api.finishing, timeout=RELEASE_S)
+        await _cancel(self._api.tasks)
+
+
+async def _cancel(tasks: set[asyncio.Task[Any]]) -> None:
+    for task in tasks:
+        if not task.cancelling():
+            task.cancel()
+    if tasks:
+        await asyncio.wait(tasks, timeout=FINISH_S)

@@ -60,6 +60,7 @@ class Pusher:
         self._loop = asyncio.get_running_loop()
         self._targets: dict[_Name, _Target] = {}
         self._unasked: set[_Target] = set()
+        self._releases: set[asyncio.Task[None]] = set()
         self._is_planned = self._is_stopping = False
         self._numbers = count(1)
         self._takes: set[asyncio.Task[None]] = set()
@@ -101,7 +102,7 @@ class Pusher:
         with suppress(TimeoutError):
             async with asyncio.timeout(finish_s):
                 await asyncio.gather(*takes, *left.values(), return_exceptions=True)
-                await asyncio.gather(*[call.abandon() for call in left])
+                await asyncio.gather(*[call.abandon() for call in left], *self._releases)
 
     async def _load(self, endpoint: Endpoint) -> None:
         """In a thread: the loop may be that of a node, and this can outlast an election timeout."""
@@ -174,7 +175,9 @@ class Pusher:
         from cluster.engine.push.poster import Poster
 
         if not (self._is_current(target) and self._room(target)):
-            self._spawn(give_back(target.gateway, WORKER, [lease_of(task)]))
+            back = self._loop.create_task(give_back(target.gateway, WORKER, [lease_of(task)]))
+            self._releases.add(back)
+            back.add_done_callback(self._releases.discard)
             return
         self._poster = self._poster or Poster()
         call = Call(self._poster, target.gateway, target.endpoint, task, worker)

@@ -106,7 +106,7 @@ class Gateway:
         return self._caller().wall_ms()
 
     def ask(self, body: Body, slot: int, wait_ms: int = 0) -> Awaitable[Any]:
-        """Sends a read or a blocking request, which use no session."""
+        """Sends a read or a blocking request, which share no session."""
         caller = self._caller()
         partition = partition_of_slot(slot, caller.partition_count)
         return caller.call(body, partition=partition, wait_ms=wait_ms)

@@ -104,6 +104,17 @@ def _release(request: RunTake | ActionAwait | EngineTake, answer: object) -> Run
     return RunTouch(namespace, slot, request.worker, leases, release=True)
 
 
+def delivers(answer: object) -> bool:
+    """Whether the answer to a take has anything, with or without a lease."""
+    if isinstance(answer, QueueMessages):
+        return bool(answer.messages)
+    if isinstance(answer, (Records, Claimed)):
+        return bool(answer.records)
+    if isinstance(answer, (Tasks, EngineTasks)):
+        return bool(answer.tasks)
+    return isinstance(answer, Awaited) and answer.assignment is not None
+
+
 def without_deliveries(answer: object) -> Result:
     """The same kind of answer, as if there had been nothing to deliver."""
     if isinstance(answer, QueueMessages):

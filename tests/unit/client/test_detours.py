@@ -114,17 +114,21 @@ async def test_a_late_delivery_is_given_back_unless_the_caller_has_it(block_ms: 
     def deliver(request: Request) -> Action:
         if isinstance(request.body, QueueSettle):
             return Park()
-        return MESSAGE if isinstance(request.body, QueueDequeue) else None
+        if not isinstance(request.body, QueueDequeue):
+            return None
+        is_recovery = block_ms and not request.body.wait_ms
+        return MESSAGE._replace(messages=()) if is_recovery else MESSAGE
 
     async with FakeCluster(2, partition_count=1) as cluster:
         frozen, other = led_by_first(cluster)
         other.script = deliver
         async with FloClient(frozen.address) as client:
-            await client.kv.put("key", b"opens the session")
-            frozen.script = lambda _: Hold()
             options = DequeueOptions(block_ms=block_ms)
+            frozen.script = deliver
+            await client.queue.dequeue("mail", 1, options)  # It opens the session.
+            frozen.script = lambda _: Hold()
             taking = asyncio.create_task(client.queue.dequeue("mail", 1, options))
-            await frozen.until(lambda _: bool(frozen.of_type(QueueDequeue)))
+            await frozen.until(lambda _: len(frozen.of_type(QueueDequeue)) == 2)
             await client.kv.get("key")
             assert len((await taking).messages) == 1
             # The node had taken a message before it froze, so a cancel comes too late.

@@ -87,7 +87,7 @@ async def test_dequeue(there: Scripted) -> None:
     assert there.last_is_exactly_once, "a lost answer is given again"
     await there.client.queue.dequeue("mail", options=DequeueOptions("other", 2000, 60_000))
     assert there.last() == wire.QueueDequeue(b"other", MAIL, 1, 2000, 60_000)
-    assert not there.last_is_exactly_once
+    assert there.last_is_exactly_once
     there.answers[wire.QueueDequeue] = wire.QueueMessages(())
     assert await there.client.queue.dequeue("mail", 1) == DequeueResult([])
 

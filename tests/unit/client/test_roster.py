@@ -76,7 +76,9 @@ async def test_a_blocked_call_leaves_a_draining_node() -> None:
     async with FakeCluster(2) as cluster:
         first, other = cluster.nodes
         cluster.lead(first.address)
-        first.script, other.script = on(QueueDequeue, Park()), on(QueueDequeue, MESSAGE)
+        first.script = on(QueueDequeue, Park())
+        answers = [MESSAGE._replace(messages=()), MESSAGE]  # The first try has taken nothing.
+        other.script = lambda each: answers.pop(0) if type(each.body) is QueueDequeue else None
         async with FloClient(first.address) as client:
             taking = asyncio.create_task(client.queue.dequeue("jobs", 1, WAITING))
             await first.until(lambda _: bool(first.of_type(QueueDequeue)))

@@ -69,7 +69,7 @@ async def test_read(there: Scripted) -> None:
     assert there.last_is_exactly_once, "a lost answer is given again"
     await read("events", "billing", "me", StreamGroupReadOptions("other", 5, 3000))
     assert there.last() == wire.GroupRead(*ELSEWHERE, b"me", 5, 3000)
-    assert not there.last_is_exactly_once
+    assert there.last_is_exactly_once
 
 
 async def test_what_becomes_of_records(there: Scripted) -> None:

@@ -92,10 +92,11 @@ async def test_the_wait_comes_on_top_of_the_time_out(there: Scripted) -> None:
 
 
 async def test_after_a_lost_connection_it_waits_for_the_rest(there: Scripted) -> None:
-    actions: list[Action] = [Lose(executed=False), QueueMessages(())]
+    actions: list[Action] = [Lose(executed=False), QueueMessages(()), QueueMessages(())]
     there.answers[QueueDequeue] = lambda _: actions.pop(0)
     await there.client.queue.dequeue("mail", 1, DequeueOptions(block_ms=60_000))
-    first, second = there.bodies(QueueDequeue)
+    first, recovery, second = there.bodies(QueueDequeue)
+    assert recovery == first._replace(wait_ms=0)
     assert isinstance(first, QueueDequeue)
     assert isinstance(second, QueueDequeue)
     assert 1 < second.wait_ms < first.wait_ms <= 60_000

@@ -151,6 +151,13 @@ class Transport(asyncio.Transport):
         self.stuck = False
         self.unsent = 0
         self.aborted = False
+        self.has_ended = False
+
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None:
+        self.has_ended = True
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
         if self.stuck:
@@ -261,10 +268,33 @@ async def test_the_last_answer_of_a_node_that_stops_is_delivered(context: CallCo
     closing = asyncio.create_task(client.gateway.close())
     await asyncio.sleep(0)
     client.answer(message())
+    assert client.transport.has_ended
+    assert not client.transport.is_closing()
+    client.loop.advance(Limits().connection_close_s)
     assert client.transport.is_closing()
     client.lose()
     await closing
     assert client.settled == []
+
+
+async def test_a_stopping_node_takes_back_nothing_that_has_left() -> None:
+    client = Client()
+    client.send(WAITING, PINGS)
+    client.send(READING, PINGS)
+    client.loop.advance(4)
+    closing = asyncio.create_task(client.gateway.close())
+    await asyncio.sleep(0)
+    client.answer(message())
+    client.lose()
+    await closing
+    assert client.settled == []
+
+
+async def test_a_stopping_node_ends_the_takes_of_official_clients() -> None:
+    client = Client()
+    client.send(WAITING, None)
+    client.connection.close()
+    assert client.router.stopped == 1
 
 
 def test_an_answer_behind_another_that_never_came_goes_back() -> None:

@@ -78,6 +78,8 @@ class Api:
         self._counts = self.part(Counts)
         self.tasks: set[asyncio.Task[None]] = set()
         """Those of `spawn`; the server ends them."""
+        self.finishing: set[asyncio.Task[None]] = set()
+        """Those of them that it waits for first."""
 
     @property
     def is_closed(self) -> bool:
@@ -97,9 +99,16 @@ class Api:
         return cast(Part, self._parts[make])
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        self._start(work)
+
+    def finish(self, work: Coroutine[Any, Any, None]) -> None:
+        self.finishing.add(self._start(work))
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(work, name="flo ironflow")
         self.tasks.add(task)
         task.add_done_callback(self._ended)
+        return task
 
     async def __call__(self, scope: Mapping[str, Any], receive: Receive, send: Send) -> None:
         began, counts = perf_counter(), self._counts
@@ -175,6 +184,7 @@ class Api:
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         self.tasks.discard(task)
+        self.finishing.discard(task)
         if not task.cancelled() and (error := task.exception()):
             _logger.error("work of Ironflow's API has failed", exc_info=error)
 

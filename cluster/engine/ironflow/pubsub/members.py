@@ -88,7 +88,7 @@ class Member(Holder):
                     skip = await self._unwanted() if is_behind and not found else 0
         finally:
             announcer.close()
-            self.call.site.spawn(self._leave())
+            self.call.site.finish(self._leave())
 
     async def _room(self) -> int:
         """Waits until it may take events, and returns how many."""

@@ -3,8 +3,10 @@
 import asyncio
 import logging
 from collections import deque
+from collections.abc import Sequence
 from contextlib import suppress
 from itertools import pairwise
+from weakref import WeakSet
 
 from cluster.engine.ironflow.calls import Message, Site
 from cluster.engine.ironflow.dialects import STANDARD, Dialect
@@ -28,6 +30,25 @@ _SURPLUS_S = 2.0
 _OUTAGE_PAUSE_S = 0.25
 
 _logger = logging.getLogger("flo.engine")
+
+
+class OpenFeeds:
+    """A part of the site. A stopping engine closes them while its connections are still open, so
+    that no job is sent in their last moment."""
+
+    def __init__(self, _site: Site) -> None:
+        self._feeds = WeakSet["Feed"]()
+        self._are_closed = False
+
+    def add(self, feed: "Feed") -> None:
+        self._feeds.add(feed)
+        if self._are_closed:
+            feed.close()
+
+    def close(self) -> None:
+        self._are_closed = True
+        for feed in list(self._feeds):
+            feed.close()
 
 
 class Feed:
@@ -60,13 +81,18 @@ class Feed:
             self._served.setdefault(self._partition(self._gateway.home(name)), []).append(
                 Served(name)
             )
+        self._site.part(OpenFeeds).add(self)
 
     def close(self) -> None:
         """Takes no more, and gives back at once what it has or gets."""
         self._served, self._is_closed = {}, True
         if self._ready:
-            self._site.spawn(self._release([task for _, task in self._ready]))
+            self.give_back([task for _, task in self._ready])
             self._ready.clear()
+
+    def give_back(self, unsent: Sequence[Task | Job]) -> None:
+        """Releases what the worker has not been sent."""
+        self._site.finish(self._release(unsent))
 
     def partition_of(self, job: Job) -> int:
         return self._partition(slot_of_id(job.run))
@@ -124,7 +150,7 @@ class Feed:
         try:
             jobs = [await job_of(self._gateway, each, self.worker, self.dialect) for each in tasks]
         except BaseException:
-            self._site.spawn(self._release(tasks))
+            self.give_back(tasks)
             raise
         return [each for each in jobs if each is not None]
 
@@ -160,9 +186,9 @@ class Feed:
             old: list[Task] = []
             while self._ready and self._ready[0][0] <= self._loop.time():
                 old.append(self._ready.popleft()[1])
-            await self._release(old)
+            self.give_back(old)
         self._is_releasing = False
 
-    async def _release(self, tasks: list[Task]) -> None:
+    async def _release(self, tasks: Sequence[Task | Job]) -> None:
         with suppress(FloError):  # Then their leases end.
             await self.touch([Job(each.run, each.task) for each in tasks], release=True)

@@ -110,7 +110,11 @@ async def poll(call: Call) -> Reply:
 async def _acknowledged(feed: Feed, jobs: list[Message]) -> list[Message]:
     """For a worker that acknowledges none: the take's lease would end before its next heartbeat."""
     by_name = {name: each for each in jobs if (name := job_named(each["job_id"]))}
-    lost = await feed.touch(list(by_name))
+    try:
+        lost = await feed.touch(list(by_name))
+    except BaseException:
+        feed.give_back(list(by_name))
+        raise
     return [each for name, each in by_name.items() if name not in lost]
 
 

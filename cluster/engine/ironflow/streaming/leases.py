@@ -81,7 +81,7 @@ class Seats:
             raise invalid(f"{kind} of {job_id}: send the job's execution_seq with it")
         if kind == "job_nack":
             self._drop(job_id)
-            self._call.site.spawn(self._let_go([held.job], release=True))
+            self._call.site.finish(self._let_go([held.job], release=True))
             return
         had_ended, size = held.has_ended, held.unstored_bytes
         held.hear(kind, message, ticket)
