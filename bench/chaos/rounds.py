@@ -121,6 +121,8 @@ class Rounds:
     """From when the times of `done` count."""
     is_over: bool = False
     """Whoever sets it makes the present round the last."""
+    before_round: list[Callable[[set[str]], Awaitable[None]]] = field(default_factory=list)
+    """Awaited with the groups of the next round's faults, outside its span."""
     before_fault: list[Callable[[], None]] = field(default_factory=list)
     """Called a moment before each round, by which loads have calls under way when it strikes."""
     after_fault: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
@@ -218,6 +220,8 @@ class _Hurting:
         for turn in islice(schedule(self.settings), self.settings.rounds_max):
             if self.rounds.is_over or time.monotonic() - began > self.settings.faults_s:
                 return
+            for before in self.rounds.before_round:
+                await before(set(map(self.settings.group_of, turn.names)))
             await self._round(turn)
             for after in self.rounds.after_fault:
                 await after()

@@ -11,6 +11,7 @@ from bench.chaos.loads.callers import open_callers
 from bench.chaos.loads.queue_accounts import KINDS, Queue, Stream, Target
 from bench.chaos.loads.queue_load import Traffic
 from bench.chaos.loads.queue_verdict import Log, collect, judge_traffic, reading, store, timing_of
+from bench.chaos.loads.restart_flows import RestartFlows
 from bench.chaos.loads.worked import Worked, working
 from bench.chaos.result import Check
 from bench.chaos.rounds import TooLittle
@@ -36,6 +37,7 @@ class Queues(Load):
         self.evidence: dict[str, Evidence] = {}
         """By target, once it is judged."""
         self._worked = (Worked("worked-queue", self.rng), Worked("worked-stream", self.rng))
+        self._flows = RestartFlows(scene.rounds)
         self._logs: list[Log] | None = None
         scene.rounds.before_fault.append(self.traffic.rush)
 
@@ -50,6 +52,7 @@ class Queues(Load):
             async with (
                 working(patient, *self._worked, 1 / (_WORKED_PER_S * scene.pace)),
                 traffic.running(callers, pause_s),
+                self._flows.running(patient.client),
             ):
                 await scene.healed.wait()
             self._logs = await collect(traffic, [patient, *singles])
@@ -64,6 +67,7 @@ class Queues(Load):
         self.evidence = judge_traffic(self.traffic, self._logs if has_ended else None, timing)
         for each in self._worked:
             each.judge(has_ended=has_ended)
+        of_restarts = self._flows.judge()
         if not has_ended:
             return []
         counts = sum((account.counts for account in accounts), Counter[str]())
@@ -72,7 +76,7 @@ class Queues(Load):
         if not all(each.certain for each in self._worked):
             raise TooLittle("the workers were given nothing to do: let the run last longer")
         claims = [*_of_deliveries(counts, evidence, timing), self._of_logs(), self._of_workers()]
-        return [Check(self.name, *each) for each in claims]
+        return [Check(self.name, *each) for each in (*claims, *of_restarts)]
 
     def _of_logs(self) -> tuple[str, str]:
         logs = self._logs or []
