@@ -24,6 +24,8 @@ class Deliveries:
         self._client, self._ports = client, list(ports)
         self.sent, self.is_sending = 0, True
         self.received = {kind: set() for kind in _KINDS}
+        self.pause = asyncio.Lock()
+        """While it is held, no new number is sent."""
         self._runs = []
 
     async def more(self):
@@ -66,7 +68,8 @@ class Deliveries:
 
     async def send(self):
         while self.is_sending:
-            self.sent = number = self.sent + 1
+            async with self.pause:
+                self.sent = number = self.sent + 1
             await self._client.queue.enqueue("work", str(number))
             await self._client.stream.append("log", str(number))
             self._runs.append(await self._client.start("double", number))

@@ -20,15 +20,26 @@ async def test_nodes_are_upgraded_go_back_and_rise(version, request, tmp_path):
     level = max(each.number for each in LEVELS if version_key(each.release) <= version_key(version))
     with Upgraded(dict.fromkeys(NODES, old), tmp_path, partitions=4) as cluster:
         await cluster.reach(level)
-        async with loaded(cluster) as traffic, delivering(cluster) as deliveries:
-            for release in (PRESENT, old, PRESENT):
-                for node in NODES:
+        async with delivering(cluster) as deliveries:
+
+            async def change(release, traffic, *nodes):
+                for node in nodes:
                     await cluster.change(release, traffic, node)
                     await deliveries.more()
                 assert await cluster.is_at(level)
                 assert {cluster.level_on_disk(node) for node in NODES} == {level}
-            await cluster.flo("cluster", "upgrade", "--now", "--wait")
-            await cluster.reach(NEWEST)
+
+            async with loaded(cluster) as traffic:
+                await change(PRESENT, traffic, 1, 2)
+            # Later writes would replace the rows in which the two releases differ.
+            async with deliveries.pause:
+                await check_replicas_agree(cluster)
+            async with loaded(cluster) as traffic:
+                await change(PRESENT, traffic, 3)
+                await change(old, traffic, *NODES)
+                await change(PRESENT, traffic, *NODES)
+                await cluster.flo("cluster", "upgrade", "--now", "--wait")
+                await cluster.reach(NEWEST)
         await check_replicas_agree(cluster)
         assert not [node for node in NODES if "Traceback" in cluster.log(node)]
 
