@@ -4,13 +4,16 @@ The server has no switch for any of them. Each does no harm before a fault, and 
 machine do the same on all replicas, so that only the judge of a history can tell.
 """
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partialmethod
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from cluster.assembly.status import build
 from cluster.control.topology import CONTROL
+from cluster.doors.client_answers import ClientAnswers
+from cluster.node import NodeCore
 from cluster.partition.replica import Replica
 from cluster.primitives.context import Context
 from cluster.primitives.kv.operations import KV_OPERATIONS
@@ -30,6 +33,7 @@ from cluster.storage.records import NOOP_KIND, Entry
 from cluster.storage.wal import Wal
 from cluster.storage.wal_buffer import Batch
 from cluster.storage.wal_writer import SegmentWriter
+from flo.wire.messages.deliveries import delivers, without_deliveries
 from flo.wire.messages.outcomes import Outcome
 
 if TYPE_CHECKING:
@@ -37,6 +41,8 @@ if TYPE_CHECKING:
 
 _KEY_READS = frozenset(each.code for each in KV_OPERATIONS if not each.is_write)
 _REPEATS_ACK = b"repeats ack"
+_LAST_MOMENT_S = 0.1
+_stopping: set[object] = set()
 
 
 class Patch(NamedTuple):
@@ -138,12 +144,27 @@ def _ack_twice(context: Context, command: layouts.SettleCommand) -> Result:
     return result
 
 
+async def _drop_last_deliveries(node: NodeCore, hand_over: Callable[..., Awaitable[None]]) -> None:
+    _stopping.add(node.router)
+    await asyncio.sleep(_LAST_MOMENT_S)
+    await hand_over(node)
+
+
+def _deliver_unless_stopping(
+    answers: ClientAnswers, deliver: Callable[..., object], *args: object
+) -> object:
+    answer = deliver(answers, *args)
+    is_dropped = answers._gateway.router in _stopping and delivers(answer)
+    return without_deliveries(answer) if is_dropped else answer
+
+
 DEFECTS = {
     "answer-before-sync": "Writes are answered at once, and the log is synced once a segment.",
     "stale-read": "A deposed leader goes on answering reads of keys from its own replica.",
     "lost-lease": "A new leader forgets the leases of queues, and delivers their messages again.",
     "double-ack": "After a change of leader, one acknowledgement also deletes the next message.",
     "skipped-dedup": "A request that is sent again is applied again.",
+    "stranded-delivery": "A stopping node drops its last deliveries, and keeps their leases.",
 }
 
 PATCHES: dict[str, tuple[Patch, ...]] = {
@@ -160,6 +181,10 @@ PATCHES: dict[str, tuple[Patch, ...]] = {
         Patch(StateMachine, "__init__", _with_repeated_acks),
     ),
     "skipped-dedup": (Patch(Sessions, "keep", _do_nothing),),
+    "stranded-delivery": (
+        Patch(NodeCore, "hand_over", _drop_last_deliveries),
+        Patch(ClientAnswers, "deliver", _deliver_unless_stopping),
+    ),
 }
 
 

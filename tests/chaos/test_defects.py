@@ -141,6 +141,7 @@ REVEALED = {
     "lost-lease": (Queues, "terminate a node", "two leases at once|after its acknowledgement"),
     "double-ack": (Queues, "terminate a node", "lost: |half a batch"),
     "skipped-dedup": (Queues, "cut answers of a node", "doubled"),
+    "stranded-delivery": (Queues, "terminate a node", "stranded"),
 }
 """The load, the fault, and what the judge says."""
 
