@@ -69,7 +69,7 @@ def run_finding(cluster: MeasuredCluster, count: int) -> dict[str, float]:
 
 
 async def _make_runs(cluster: MeasuredCluster, count: int) -> None:
-    app, numbers = App(), iter(range(1, count))
+    app, numbers = App(edition=2), iter(range(1, count))
 
     @app.function(name=_FUNCTION, attempts=1)
     async def charge(number: int) -> int:

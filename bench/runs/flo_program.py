@@ -46,7 +46,7 @@ def compute(ticket: str) -> str:
 
 def app_of(workload: str, due_s: float = 0.0, app: App | None = None) -> App:
     """An app with one function, named like the workload. A `sleeper` wakes at a unix time."""
-    app, due = app or App(), datetime.fromtimestamp(due_s, UTC)
+    app, due = app or App(edition=2), datetime.fromtimestamp(due_s, UTC)
 
     async def sleeper(ctx: Context, number: int) -> int:
         await ctx.sleep_until(due)
@@ -112,7 +112,7 @@ def _served_app(given: program.Assignment) -> App:
 
     if given.workload != "call":
         _notify_through(Gateway, given.port)
-    return app_of(given.workload, app=App(lifespan=lifespan))
+    return app_of(given.workload, app=App(lifespan=lifespan, edition=2))
 
 
 async def serve(client: FloClient, app: App, given: program.Assignment) -> None:

@@ -27,7 +27,7 @@ Counts = AsyncIterator[tuple[int, int]]
 
 
 async def _app(address: str, namespace: str, key: str | None) -> None:
-    app = App()
+    app = App(edition=2)
 
     @app.projection(on=COUNTED, initial=dict[str, int], key=key, name=NAME)
     def tally(state: dict[str, int], _event: Event) -> dict[str, int]:

@@ -50,7 +50,7 @@ async def _local_steps(ctx: Context, ticket: str) -> str:
 
 
 async def _work(client: FloClient, given: program.Assignment, name: str) -> None:
-    app = App()
+    app = App(edition=2)
     if given.workload == "event":
         notify_of_completions(client, given.port)
         app.function(name=name, on=_EVENT)(echo)
