@@ -239,7 +239,7 @@ async def _drain(iterator):
 
 
 def _waiting_for_ever(client):
-    app = flo.App()
+    app = flo.App(edition=2)
     app.function(name="idle")(lambda _: None)
     jobs = define_jobs([job("idle", input=int, handler=abs)], driver=flo_driver(client))
 

@@ -85,7 +85,7 @@ async def test_actions_and_workers(client):
 
 
 async def test_functions_with_events_schedules_and_secrets(client):
-    app, ticked = App(), asyncio.Event()
+    app, ticked = App(edition=2), asyncio.Event()
 
     @app.function(secrets=["TOKEN"])
     async def token(ctx: Context) -> str:

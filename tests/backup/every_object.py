@@ -34,7 +34,7 @@ start:
   transitions: {success: flo.Completed}
 """
 
-shop, clock = App(), App()
+shop, clock = App(edition=2), App(edition=2)
 _PATIENT = {"attempts": 100, "backoff": 0.01, "lease": 5}
 
 

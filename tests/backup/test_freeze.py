@@ -146,7 +146,7 @@ async def test_each_protocol_reads_and_cannot_write(tmp_path):
 
 @pytest.mark.parametrize("starts_frozen", [False, True])
 async def test_workers_continue_afterwards(tmp_path, starts_frozen):
-    app, begun, may_end = App(), [], asyncio.Event()
+    app, begun, may_end = App(edition=2), [], asyncio.Event()
 
     async def handle(_):
         begun.append(True)
@@ -187,7 +187,7 @@ async def test_workers_continue_afterwards(tmp_path, starts_frozen):
 
 
 async def test_a_restore_follows_the_events_that_the_freeze_held_up(tmp_path):
-    app = App()
+    app = App(edition=2)
 
     @app.function(name="react", on="paid")
     async def react(order: int) -> None: ...

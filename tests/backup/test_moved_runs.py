@@ -20,7 +20,7 @@ async def _becomes(run, state):
 
 
 async def test_a_retried_run_still_waits_for_its_lane(tmp_path):
-    app = App()
+    app = App(edition=2)
 
     @app.function(name="alone", concurrency=1)
     async def alone(ctx: Context, fails: bool) -> None:

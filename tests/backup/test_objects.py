@@ -310,7 +310,8 @@ async def _check_triggers(client):
         is_triggered = await count_runs(spare, "@workflow/approval") == before[0] + 1
         return is_triggered and await count_runs(ticking, "tick") > before[1]
 
-    await eventually("trigger and schedule have started runs", have_started)
+    async with working(ticking, kit.clock):  # A schedule skips its times while a run is open.
+        await eventually("trigger and schedule have started runs", have_started)
     assert await count_runs(ticking, "@schedule/tick") == 1
 
 

@@ -76,7 +76,7 @@ def projections(ledger):
 
 
 def flo_app(ledger):
-    app = App()
+    app = App(edition=2)
 
     @app.projection(on=FOLDED, initial=initial, key="account", name=OF_APP)
     async def of_app(state: dict, event: Event) -> dict:

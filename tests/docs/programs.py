@@ -16,7 +16,7 @@ from flo import pytest_plugin
 from tests.docs.conftest import Site
 from tests.docs.docstrings import Example
 from tests.docs.execute import Code
-from tests.docs.pages import Block
+from tests.docs.pages import ROOT, Block
 from tests.support.ports import free_base_port
 
 
@@ -47,12 +47,13 @@ def run_example(example: Example, site: Site) -> None:
     names |= {name: getattr(flo, name) for name in flo.__all__}
     text = site.translate_code(example.text)
     code = Code(text, filename=str(example.path), first_line=example.line)
+    edition = 2 if example.root == ROOT else 1  # Examples of releases keep the app they ran with.
     if example.path.is_relative_to(example.root / "flo" / "sync"):
         names["FloClient"] = flo.sync.FloClient
-        with flo.sync.FloClient(site.endpoints) as client, _served(code, site) as served:
+        with flo.sync.FloClient(site.endpoints) as client, _served(code, site, edition) as served:
             code.run(**names, **served, client=client)
     elif "client" in code.wanted:
-        with _served(code, site) as served:
+        with _served(code, site, edition) as served:
             asyncio.run(_with_client(code, site, **names, **served))
     elif "node" in code.wanted:
         asyncio.run(_with_node(code, **names))
@@ -77,8 +78,8 @@ def _start_an_order(site: Site) -> None:
 
 
 @contextmanager
-def _served(code: Code, site: Site) -> Iterator[dict[str, object]]:
-    app = flo.App()
+def _served(code: Code, site: Site, edition: int) -> Iterator[dict[str, object]]:
+    app = flo.App(edition=edition)
 
     @app.function
     async def greet(name: str) -> str:

@@ -121,7 +121,7 @@ SHOP = """\
 # shop.py
 import flo
 
-app = flo.App()
+app = flo.App(edition=2)
 
 @app.function
 async def add(a: int) -> int:

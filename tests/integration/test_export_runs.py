@@ -52,7 +52,7 @@ async def test_a_cluster_with_nodes_before_runs_is_exported(before_runs, tmp_pat
 
 
 async def test_a_function_keeps_its_steps_and_calls_a_missing_child_again(tmp_path):
-    app, done = App(), []
+    app, done = App(edition=2), []
 
     @app.function
     async def child(ctx: Context, number: int) -> int:

@@ -121,7 +121,8 @@ main(["queue", "ls"])
 
 def test_windows_runs_and_stops_a_worker_and_a_continuous_backup(windows, tmp_path):
     (tmp_path / "shop.py").write_text(
-        "import flo\napp = flo.App('shop')\n@app.function\ndef double(n: int): return 2 * n"
+        "import flo\napp = flo.App('shop', edition=2)\n"
+        "@app.function\ndef double(n: int): return 2 * n"
     )
     program = """
 while "double" not in flo("action", "ls"):

@@ -99,7 +99,7 @@ async def use_jobs(client: FloClient) -> None:
     flowli.sync[look].delay("1m", "5")  # E: arg-type
 
 
-app = App()
+app = App(edition=2)
 
 
 @app.function

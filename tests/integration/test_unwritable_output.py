@@ -15,7 +15,7 @@ from tests.support.systems import linux_only
 APP = """
 import flo
 print("stays in the buffer")
-app = flo.App("shop")
+app = flo.App("shop", edition=2)
 
 @app.function
 def nothing(): pass

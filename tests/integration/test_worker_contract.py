@@ -51,7 +51,7 @@ async def action(client, handler, limit_s):
 
 
 async def function(client, handler, limit_s):
-    app = App()
+    app = App(edition=2)
 
     @app.function(backoff=0.001, timeout=limit_s, lease=30)
     async def work() -> None:
@@ -280,7 +280,7 @@ async def test_a_hook_that_awaits_a_cancelled_task_fails_the_tick(client):
 @pytest.mark.parametrize("first", [awaits_a_cancelled_task, exits])
 @pytest.mark.parametrize("has_state", [False, True])
 async def test_a_projection_names_the_event_that_it_fails_at(client, caplog, first, has_state):
-    app = App()
+    app = App(edition=2)
 
     async def react(event) -> None:
         await first()

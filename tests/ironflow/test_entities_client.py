@@ -84,7 +84,7 @@ async def test_a_conflict_tells_the_version_and_a_key_outweighs_it(own):
 
 
 async def test_an_append_starts_a_function(own):
-    app = App()
+    app = App(edition=2)
 
     @app.function(on="placed")
     async def double(number: int) -> int:

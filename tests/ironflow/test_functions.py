@@ -292,7 +292,7 @@ async def test_an_event_cancels_matching_runs_of_its_environment(sdk, url, env):
 
 
 async def test_functions_of_an_app_and_of_ironflow_call_each_other(sdk, endpoint, env):
-    app = flo.App()
+    app = flo.App(edition=2)
 
     @app.function
     async def double(number: int) -> int:

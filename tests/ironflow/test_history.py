@@ -342,7 +342,7 @@ async def test_a_history_is_kept_as_long_as_its_run(http, client, endpoint, env)
         assert client.audit_list(run_id=run)["retention_days"] == days
     assert client.audit_list()["retention_days"] == 7
 
-    app = App()
+    app = App(edition=2)
 
     @app.function(keep="1s")
     async def brief() -> None: ...

@@ -242,7 +242,7 @@ async def test_retry_after_delays_a_function_of_an_app(shop):
     async def handle(_request):
         return Response(status_code=503, headers={"retry-after": "1800"})
 
-    app, gateway = App(), shop.flo.runs._gateway
+    app, gateway = App(edition=2), shop.flo.runs._gateway
     app.function(name="f")(lambda: None)
     async with shop.port.serving(answering(handle)):
         await shop.flo.new_endpoint(app, url=shop.port.url, unsigned=True).announce()
@@ -271,7 +271,7 @@ def test_retry_after_has_seconds_or_a_date_and_a_limit(header, ms):
 
 
 async def test_the_endpoint_goes_with_the_mode_or_the_function(shop):
-    gateway, app = shop.flo.runs._gateway, App()
+    gateway, app = shop.flo.runs._gateway, App(edition=2)
     app.function(name="echo")(lambda: None)
     push = {"id": "echo", "preferredMode": "push"}
     for end in (

@@ -50,7 +50,7 @@ def test_a_ready_function_waits_for_a_bounded_number_of_takes(seed):
 
 async def order_of(runs, concurrency, *, job_s=0.0):
     """Starts the (function, priority) pairs, then a worker. Returns them as they began."""
-    app, begun = App(), []
+    app, begun = App(edition=2), []
 
     async def job(number: int) -> None:
         begun.append(number)

@@ -12,7 +12,7 @@ from tests.web.support import ok, pages, refused
 
 @pytest.fixture
 def _worker(sdk, api):
-    app = App()
+    app = App(edition=2)
 
     def double(number: int) -> int:
         return 2 * number
@@ -152,7 +152,7 @@ def test_a_step_is_patched_and_the_history_tells(api):
 
 
 def test_a_blocked_run_shows_its_reason(sdk, api):
-    app, replays = App(), []
+    app, replays = App(edition=2), []
 
     @app.function
     async def order(ctx: Context) -> None:

@@ -100,7 +100,7 @@ def test_a_schedule_is_paused_and_run(api):
 
 
 def test_an_event_starts_the_functions_that_listen(api, sdk):
-    app = App()
+    app = App(edition=2)
 
     @app.function(on="order.*", cancel_on={"gone": "id"}, concurrency=2, key="id")
     async def ship(order: dict) -> int:

@@ -26,7 +26,7 @@ def client(live, live_cluster):
 
 
 def test_a_failure_is_found_and_its_text_stays_text(live, client, monkeypatch):
-    app = App()
+    app = App(edition=2)
 
     @app.function(attempts=1)
     async def broken() -> None:

@@ -22,7 +22,7 @@ SHOP = r"""
 import pathlib, time
 import flo
 
-app = flo.App("shop")
+app = flo.App("shop", edition=2)
 
 @app.function
 async def echo(value: bytes) -> bytes:
@@ -85,9 +85,14 @@ def spawn(live: Live, tmp_path: Path) -> Iterator[Spawn]:
 def worker(live: Live, spawn: Spawn) -> Program:
     started = spawn("worker", "--id", "w1", "shop:app", "--concurrency", "7", "--label", "gpu=true")
     started.says("worker w1 serves echo (version 1), broken")
-    started.says("has edition 1; App(edition=2) selects")
     until_sync(lambda: live.text("action", "ls").count("\n") == 4 and live.text("worker", "ls"))
+    assert "has edition" not in started.log.read_text()
     return started
+
+
+def test_a_worker_of_edition_1_recommends_edition_2(spawn: Spawn, tmp_path: Path) -> None:
+    (tmp_path / "shop.py").write_text(SHOP.replace(", edition=2", ""))
+    spawn("worker", "shop:app").says("has edition 1; App(edition=2) selects")
 
 
 def patch_and_look_back(live: Live, run: str) -> None:
@@ -188,7 +193,7 @@ def test_a_worker_waits_for_its_cluster(spawn: Spawn) -> None:
         ("shop:echo", "", "of type Function, not a flo.App"),
         ("bad:app", "import shpo", 'bad.py", line 1'),
         ("bad:app", "raise SystemExit(0)", "exits with 0 when it is imported"),
-        ("bad:app", "import flo; app = flo.App()", "has no functions"),
+        ("bad:app", "import flo; app = flo.App(edition=2)", "has no functions"),
     ],
 )
 def test_no_app(spawn: Spawn, tmp_path: Path, target: str, code: str, message: str) -> None:

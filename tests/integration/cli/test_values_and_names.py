@@ -78,7 +78,7 @@ def commands(group=main, path=()):
 
 async def fill(nodes, name):
     """Makes objects of this name, where it is allowed. Returns the id of a run."""
-    app = App()
+    app = App(edition=2)
 
     @app.function(name="fails", attempts=1)
     async def fails(ctx: Context) -> None:

@@ -31,7 +31,7 @@ async def node():
 
 @pytest.fixture
 async def client(node):
-    app, client = App(), node.client()
+    app, client = App(edition=2), node.client()
     tries = []
 
     @app.function(name="double")

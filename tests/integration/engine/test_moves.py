@@ -12,7 +12,7 @@ from tests.support.waiting import until
 
 
 async def test_runs_and_a_schedule_outlast_the_node_that_had_them(tmp_path) -> None:
-    app, steps, may_end = App(), [], asyncio.Event()
+    app, steps, may_end = App(edition=2), [], asyncio.Event()
 
     @app.function(secrets=["A"])
     async def waits(ctx: Context) -> str:

@@ -419,7 +419,7 @@ async def test_partition_overloaded(one: Watched, monkeypatch: pytest.MonkeyPatc
 
 
 def _app(name: str) -> App:
-    app = App(name)
+    app = App(name, edition=2)
     app.function(name="clean")(lambda: None)
     return app
 
@@ -446,7 +446,7 @@ async def test_function_unserved(one: Watched, monkeypatch: pytest.MonkeyPatch) 
 async def test_runs_blocked(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster.monitor.functions.PASS_EVERY_S", 0.05)
     monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
-    app, replays = App(), []
+    app, replays = App(edition=2), []
 
     @app.function
     async def clean(ctx: Context) -> None:
@@ -507,7 +507,7 @@ async def _follow(nodes: Watched, found: dict, verb: str) -> str:
 
 
 def _charging(broken: list) -> App:
-    app = App("shop")
+    app = App("shop", edition=2)
 
     @app.function(attempts=1)
     async def charge() -> None:
@@ -554,7 +554,7 @@ async def test_a_function_is_failing_for_a_day_after_its_latest_failure(
 
 
 async def test_runs_unserved(one: Watched, soon: None) -> None:
-    old, new = App("shop"), App("shop")
+    old, new = App("shop", edition=2), App("shop", edition=2)
     old.function(name="render")(lambda: None)
     render = new.function(name="render", version=2)(lambda: None)
     await one.start(1)
@@ -579,7 +579,7 @@ async def test_runs_unserved(one: Watched, soon: None) -> None:
 
 
 async def test_runs_that_wait_for_a_busy_worker_are_no_finding(one: Watched, soon: None) -> None:
-    app, begun, ending = App(), asyncio.Event(), asyncio.Event()
+    app, begun, ending = App(edition=2), asyncio.Event(), asyncio.Event()
 
     @app.function
     async def slow() -> None:
@@ -596,7 +596,7 @@ async def test_runs_that_wait_for_a_busy_worker_are_no_finding(one: Watched, soo
             for _ in range(40):
                 await client.start(slow)
             await begun.wait()
-            unserved = await client.start(App().function(name="other")(lambda: None))
+            unserved = await client.start(App(edition=2).function(name="other")(lambda: None))
             async with one.finding("runs_unserved", "function other"):
                 assert len(await one.findings("runs_unserved")) == 1
                 await unserved.cancel()
@@ -664,7 +664,7 @@ async def test_group_dead_letters(one: Watched, soon: None) -> None:
 
 
 async def test_projection_stopped(one: Watched, soon: None) -> None:
-    app, broken = App(), [True]
+    app, broken = App(edition=2), [True]
 
     @app.projection(on="order.placed", initial=int, name="orders/day")
     def count(total: int, event) -> int:

@@ -58,7 +58,7 @@ async def test_both_formats_have_every_metric_and_pass_the_checks(three: Watched
             await client.queue.enqueue(name, b"x")
         await client.stream.append("events", b"x")
         await client.stream.group_create("events", "mail")
-        await client.start(App().function(name="welcome")(lambda: None))
+        await client.start(App(edition=2).function(name="welcome")(lambda: None))
     names: set[str] = set()
     rare = {"flo_copy_progress_ratio", "flo_certificate_expiry_timestamp_seconds"}
     rare.add("flo_backup_last_cut_timestamp_seconds")
@@ -170,7 +170,7 @@ async def test_queues_groups_and_runs(one: Watched, client: FloClient) -> None:
     await client.queue.dequeue("mail", 1)
     await client.stream.group_create("events", "audit")
     await client.stream.group_read("events", "audit", "me", StreamGroupReadOptions(count=1))
-    app = App()
+    app = App(edition=2)
 
     @app.function
     async def welcome(ctx) -> None: ...
@@ -188,11 +188,11 @@ async def test_queues_groups_and_runs(one: Watched, client: FloClient) -> None:
 
 
 def _job(name: str):
-    return App().function(name=name)(lambda: None)
+    return App(edition=2).function(name=name)(lambda: None)
 
 
 async def test_each_run_and_end_of_a_function_is_counted_by_one_node(three: Watched) -> None:
-    app = App()
+    app = App(edition=2)
 
     @app.function(attempts=1)
     async def divide(divisor: int) -> float:

@@ -37,7 +37,7 @@ class Shop:
     def __init__(self, refusal: str | None = None) -> None:
         self.refusal = refusal
         self.reserved = 0
-        self.app = app = App()
+        self.app = app = App(edition=2)
 
         async def reserve_stock(order: dict) -> dict:
             self.reserved += 1

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 def booking() -> App:
-    app, tries = App(), []
+    app, tries = App(edition=2), []
 
     async def reserve() -> None:
         await asyncio.sleep(0.05)

@@ -84,7 +84,7 @@ async def test_a_workflow_is_deployed_drawn_and_run(console: Console, client: Fl
 async def test_functions_show_their_triggers_and_schedules(
     console: Console, client: FloClient
 ) -> None:
-    app = App()
+    app = App(edition=2)
 
     @app.function(every="0 0 29 2 *", timezone="Asia/Tokyo", on="audit", concurrency=3)
     async def report(ctx: Context) -> object:
