@@ -3,6 +3,7 @@
 import asyncio
 import json
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Protocol
 
 from bench.chaos.waiting import EXPECTED as EXPECTED
@@ -112,10 +113,12 @@ class HasEndpoints(Protocol):
 async def check_account(cluster: HasEndpoints, account: Account) -> None:
     """Every acknowledged write is there, each increment exactly once."""
     async with FloClient(cluster.endpoints) as client:
-        for key, value in account.acknowledged_puts.items():
-            found = await client.kv.get(key)
-            assert found is not None, f"acknowledged {key} is gone"
-            assert found.value == value
+        keys = iter(account.acknowledged_puts)
+        while batch := list(islice(keys, 64)):
+            results = await asyncio.gather(*map(client.kv.get, batch))
+            for key, found in zip(batch, results, strict=True):
+                assert found is not None, f"acknowledged {key} is gone"
+                assert found.value == account.acknowledged_puts[key]
         found = await client.kv.get("counter")
         counted = int.from_bytes(found.value, "little") if found is not None else 0
     assert len(set(account.counter_answers)) == len(account.counter_answers), "an answer twice"
