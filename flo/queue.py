@@ -456,9 +456,8 @@ class QueueOperations:
         result = await caller.call(
             body,
             partition=caller.partition_of(namespace, name),
-            # A blocking dequeue does not use the client's session, which would have to keep all
-            # later results meanwhile. Messages of a lost answer are delivered again when their
-            # lease ends.
+            # A blocking dequeue gets a session of its own: the shared one would have to keep all
+            # later results meanwhile.
             is_write=not wait_ms,
             timeout_ms=timeout_ms,
             wait_ms=wait_ms,

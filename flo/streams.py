@@ -805,7 +805,7 @@ class StreamOperations:
         result = await caller.call(
             body,
             partition=caller.partition_of(namespace, stream_home(name)),
-            # As with a dequeue, a blocking read does not use the client's session.
+            # As with a dequeue, a blocking read gets a session of its own.
             is_write=not wait_ms,
             timeout_ms=timeout_ms,
             wait_ms=wait_ms,

@@ -7,7 +7,7 @@ from flo._rpc.sessions import Session
 from flo._validation.names import decode_key
 from flo.exceptions import Outcome
 from flo.wire.messages.access import KeyCreate, KeyRemove, KeyRequire
-from flo.wire.messages.core import Body, CallContext, KvGet, KvMget
+from flo.wire.messages.core import Body, CallContext, KvGet, KvMget, OpenSession
 from flo.wire.messages.group import GroupClaim, GroupInfo, GroupRead
 from flo.wire.messages.kv import KvHistory
 from flo.wire.messages.member import MembersChange
@@ -68,6 +68,7 @@ class Call:
         "deadline",
         "era",
         "expires",
+        "is_opening",
         "is_recovering",
         "is_write",
         "may_have_run",
@@ -108,6 +109,8 @@ class Call:
         """What it delivers comes back when the connection ends."""
         self.expires = expires
         """It comes back soon after that, unless its leases were renewed."""
+        self.is_opening = False
+        """A blocking take has no session yet. The next try asks for one."""
         self.is_recovering = False
         """The answer to a blocking take was lost. The next try asks for it, and does not block."""
         self.attempts = 0
@@ -143,10 +146,18 @@ class Call:
             self.session.end(self.sequence[0])
             self.session = None
 
+    def start_over(self) -> None:
+        """Call it after a try that has only prepared a blocking take. That try does not count."""
+        self.attempts -= 1
+        self.is_opening = self.is_recovering = False
+        self.channel = None
+
     def request(self, remaining_s: float) -> Body:
         """The body for this try: a retry blocks only for the rest of the wait."""
         if not self.wait_s:
             return self.body
+        if self.is_opening:
+            return OpenSession(cast(int, self.partition))
         # Every body that can block has the field. 0 would not block at all.
         waiting = cast(KvGet, self.body)
         if self.is_recovering:

@@ -11,6 +11,7 @@ from typing import Final, TypeVar, cast
 from flo._rpc import errors as failures
 from flo._rpc.call import Call, Copies, Era
 from flo._rpc.call_events import CallWatch
+from flo._rpc.connection import Connection
 from flo._rpc.deadlines import Deadlines
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.held_leases import Kept
@@ -253,7 +254,9 @@ class Caller:
             await self._wait_for_slot(call)
         try:
             if call.wait_s and self._recovers_takes and type(call.body) in TAKES:
-                return await self._run_take(call, cast(int, call.partition))
+                taken = await self._run_take(call, cast(int, call.partition))
+                if taken is not None:
+                    return taken
             while True:
                 reply = await self._attempt(call)
                 if not isinstance(reply, _FAILED):
@@ -264,24 +267,40 @@ class Caller:
                 call.leave()
             self.slots.release()
 
-    async def _run_take(self, call: Call, partition: int) -> Result:
-        """Runs a blocking take in a session of its own, which keeps an answer that gets lost."""
+    async def _run_take(self, call: Call, partition: int) -> Result | None:
+        """Runs a blocking take in a session of its own, which keeps an answer that gets lost.
+
+        None if it must run without one, because even a new session is unknown: the number of
+        partitions has changed since the call began.
+        """
         sessions = self.sessions
         while True:
-            session = sessions.borrow(partition)
-            if session is None:
-                opening = sessions.open_exclusive(partition, call.deadline)
-                session = await self._within(call, opening, self._no_session_message)
+            idle = sessions.borrow(partition)
+            session = idle or sessions.add_exclusive(await self._open_for(call))
             call.enter(session)
             try:
                 result = await self._take_in(session, call)
             finally:
                 call.leave()
-                sessions.put_back(partition, session)
+                put_back = partial(sessions.put_back, partition, session)
+                if isinstance(call.channel, Connection):
+                    call.channel.after_take(session.session_id, put_back)
+                else:
+                    put_back()
             if result is not None:
                 return result
-            call.attempts -= 1
-            call.is_recovering, call.channel = False, None
+            is_futile = idle is None and not call.is_recovering
+            call.start_over()
+            if is_futile:
+                return None
+
+    async def _open_for(self, call: Call) -> int:
+        """Opens a session with the tries of a take, so that a failure is the take's own error."""
+        call.is_opening = True
+        while isinstance(reply := await self._attempt(call), _FAILED):
+            await self._recover(call, reply)
+        call.start_over()
+        return cast(SessionOpened, reply).session
 
     async def _take_in(self, session: Session, call: Call) -> Result | None:
         """Tries with one sequence number; None if the take must begin again.

@@ -134,6 +134,8 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         their id."""
         self._waiting: dict[int, CallContext] = {}
         """Requests that may wait at the node."""
+        self._busy_sessions: dict[int, list[Callable[[], None]]] = {}
+        """The sessions of those requests, with the callbacks of `after_take`."""
         self._taking: dict[int, Body] = {}
         """Requests that lease messages or records."""
         self._returning: set[asyncio.Future[Reply]] = set()
@@ -211,6 +213,8 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
             self._long[request_id] = len(frame)
         if wait_ms:
             self._waiting[request_id] = context
+            if context.session:
+                self._busy_sessions.setdefault(context.session, [])
             reply.add_done_callback(partial(self._end_wait, request_id))
             self._ping_later()
         if type(body) in TAKES:
@@ -225,6 +229,14 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         self._unsent.append(frame)
         self._unsent_bytes += len(frame)
         return reply
+
+    def after_take(self, session_id: int, callback: "Callable[[], None]") -> None:
+        """Calls back once the session's blocking take is answered or lost. Until then the node may
+        need its stored result, which the session's next take would delete."""
+        if session_id in self._busy_sessions:
+            self._busy_sessions[session_id].append(callback)
+        else:
+            callback()
 
     async def writable(self) -> None:
         while self.congested and not self._closed.is_set():
@@ -346,6 +358,12 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         for reply in replies.values():
             if not reply.done():
                 reply.set_result(self._lost)
+        for session_id in list(self._busy_sessions):
+            self._free_session(session_id)
+
+    def _free_session(self, session_id: int) -> None:
+        for callback in self._busy_sessions.pop(session_id, ()):
+            callback()
 
     def _end_wait(self, request_id: int, reply: "asyncio.Future[Reply]") -> None:
         """Tells the node to stop blocking for a caller that has given up, so that it takes
@@ -366,6 +384,8 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
     def _end_taking(self, request_id: int, result: Reply, *, is_wanted: bool) -> None:
         """Gives back what was taken for a caller that has gone."""
         context = self._waiting.pop(request_id, None)
+        if context is not None and context.session:
+            self._free_session(context.session)
         body = self._taking.pop(request_id, None)
         unseen = None if body is None else report(body, result, Outcome.UNSEEN)
         if unseen is not None and not is_wanted:

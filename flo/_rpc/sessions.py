@@ -94,9 +94,9 @@ class Sessions:
             del self._exclusive[session]
         return None
 
-    async def open_exclusive(self, partition: int, deadline: float) -> Session:
-        """Opens and borrows one. Raises the errors of `open_session`."""
-        session = Session(await self._open(partition, deadline))
+    def add_exclusive(self, session_id: int) -> Session:
+        """Borrows one that has just been opened."""
+        session = Session(session_id)
         self._exclusive[session] = monotonic() + _EXCLUSIVE_S
         return session
 

@@ -117,6 +117,8 @@ async def test_a_cancelled_wait_is_taken_back(there: Scripted) -> None:
 
 
 async def test_so_is_one_that_took_too_long(there: Scripted) -> None:
+    there.answers[QueueDequeue] = QueueMessages(())
+    await there.client.queue.dequeue("mail", 1, DequeueOptions(block_ms=1))  # Opens the session.
     there.answers[QueueDequeue] = Hold()
     with pytest.raises(RequestTimeoutError, match=r"queue\.dequeue of 'mail'"):
         await there.client.queue.dequeue("mail", 1, DequeueOptions(block_ms=1), timeout_ms=1)
