@@ -10,7 +10,8 @@ from typing import IO
 
 from flo.cli.common.processes import module_command
 
-STOP_TIMEOUT_S = 10.0
+STOP_TIMEOUT_S = 15.0
+"""A stopping node waits up to 11 s for its engine, its peers and its clients."""
 READY_LINE = b"flo node ready"
 EXIT_WITH_PARENT = "--exit-with-parent"
 _STDIN = 0
