@@ -9,11 +9,13 @@ from pathlib import Path
 import pytest
 
 from bench.harness.cluster_view import leaders_of, wait_until_led
+from cluster.control.topology import CONTROL
 from flo import FloClient
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
 from tests.integration.small_disks import Ledger, SmallDiskCluster
 from tests.support.prerequisites import require_program
 from tests.support.systems import linux_only
+from tests.support.waiting import until_sync
 
 EIO = "Input/output error"
 
@@ -62,6 +64,8 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def disks(tmp_path: Path, shim: Path) -> Iterator[FaultyDisks]:
     FaultyDisks.shim = shim
     with FaultyDisks(3, 2, parent_dir=tmp_path, keep=True) as running:
+        # A node creates this replica last, and only retries if that fails.
+        until_sync(lambda: len([*running.directory.glob(f"*/state/{CONTROL}/data.mdb")]) == 3)
         asyncio.run(wait_until_led(running))
         yield running
 
