@@ -6,6 +6,8 @@ BIN    := $(VENV)/bin
 NODE   := $(VENV)/.node
 STAMP  := $(VENV)/.installed
 SITE   := $(VENV)/.site
+# The version of every package. With LOCK=/dev/null, a new environment gets the newest ones.
+LOCK   := constraints.txt
 # Apart, as an environment that sees this checkout would run its sources.
 COMPILED := .apart/compiled
 WHEEL    := .apart/wheel
@@ -20,23 +22,18 @@ FAST     := $(filter-out $(BUILT)0,$(CURRENT))
 # This checkout with the compiled packages in place of its sources. The benches in the wheel may be older.
 CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
-# What may work in another way when it is compiled, and a few real nodes. `make compiled-checks` runs all tests of nodes.
-DIFFERING = tests/resp tests/simulation tests/chaos/test_chaos.py tests/integration/cli/test_workflows.py \
-	$(addprefix tests/access/test_,$(addsuffix .py,every_route key_files keys peer_tls resp tls_port)) \
-	$(addprefix tests/unit/,client node peers raft state storage wire) \
-	$(addprefix tests/unit/test_,$(addsuffix .py,compiled_modules founding levels placement repair)) \
-	$(addprefix tests/client_port/test_,$(addsuffix .py,http http_conformance reader websocket)) \
-	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export export_round_trip resp_connections stored_founding storing))
 # Half as many again as there are processors, since most tests wait for disks and elections. Idle workers go on with
 # what is left of others.
 WORKERS ?= $(shell expr \( 3 \* `getconf _NPROCESSORS_ONLN` + 1 \) / 2)
 PARALLEL = --numprocesses $(WORKERS) --dist worksteal
+# Files are handed out in a fixed order, and one worker runs all tests of a file, from top to bottom.
+FIXED    = --numprocesses $(WORKERS) --dist loadfile --no-loadscope-reorder -p no:randomly --brief
 
 # Nodes and pytest's workers are many processes: none shall compile what another one has compiled.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run compile run-compiled test test-quick test-extended test-all unit check lint types format generate site pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
+.PHONY: help run compile run-compiled test test-quick test-extended test-all unit check lint types format lock release generate site pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
 
 help: ## show this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 25
@@ -50,7 +47,7 @@ endef
 define install
 @echo "installing into $(VENV) ..."
 @$(BIN)/pip --version >/dev/null 2>&1 || $(PYTHON) -m venv $(VENV)
-@$(BIN)/pip install --quiet --disable-pip-version-check --editable '$(1)'
+@$(BIN)/pip install --quiet --disable-pip-version-check --constraint $(LOCK) --editable '$(1)'
 endef
 
 $(NODE): pyproject.toml setup.py
@@ -59,12 +56,12 @@ $(NODE): pyproject.toml setup.py
 	$(call install,.[cel])
 	@touch $(NODE)
 
-$(STAMP): pyproject.toml setup.py
+$(STAMP): pyproject.toml setup.py constraints.txt
 	$(new_enough)
 	$(call install,.[dev])
 	@touch $(NODE) $(STAMP)
 
-$(SITE): pyproject.toml
+$(SITE): pyproject.toml constraints.txt
 	$(new_enough)
 	$(call install,.[site])
 	@touch $@
@@ -86,7 +83,7 @@ $(WANTED):
 	@FLO_COMPILE=1 $(COMPILED)/bin/pip wheel --verbose --disable-pip-version-check --no-deps --wheel-dir $(WHEEL) . 2>&1 \
 		| tee $(WHEEL)/log | grep --line-buffered '^ *flo: '; \
 		test -f $(WHEEL)/*.whl || { tail -n 40 $(WHEEL)/log; echo "compiling failed; all output is in $(WHEEL)/log"; exit 1; }
-	@$(COMPILED)/bin/pip install --quiet --disable-pip-version-check "$$(echo $(WHEEL)/*.whl)[cel]"
+	@$(COMPILED)/bin/pip install --quiet --disable-pip-version-check --constraint $(LOCK) "$$(echo $(WHEEL)/*.whl)[cel]"
 	@touch $@
 
 compile: $(or $(FAST),$(WANTED)) ## compile the server, which then needs about half the CPU time
@@ -94,20 +91,18 @@ compile: $(or $(FAST),$(WANTED)) ## compile the server, which then needs about h
 run-compiled: compile ## compile if necessary, and start the cluster
 	@$(COMPILED)/bin/flo up $(ARGS)
 
-# mypy takes a minute on one core at first, so it runs beside the tests.
-test: lint ## lint, types and the quick tests, which need only Python
-	@$(MAKE) --no-print-directory -j2 types test-quick
-
 # The PATH has no program of the system, so that no test of this tier comes to depend on one.
-test-quick: $(STAMP)
-	@PATH="$(abspath $(BIN))" $(BIN)/pytest --tier quick $(PARALLEL) $(ARGS)
+test: $(STAMP) ## the quick tests of every area, which need only Python: under 4 minutes
+	@PATH="$(abspath $(BIN))" $(BIN)/pytest --tier quick $(FIXED) $(ARGS)
 
-test-extended: $(STAMP) ## the other tests: browsers, Redis, libraries, old releases, documentation, chaos
-	@$(BIN)/pytest --tier extended $(PARALLEL) $(ARGS)
+test-quick: test
 
-test-all: test ## both, and then the compiled build
-	@$(MAKE) --no-print-directory test-extended
-	@$(MAKE) --no-print-directory compiled-pytest ARGS=
+test-extended: $(STAMP) $(SITE) ## what CI adds: slower tests, earlier releases, other clients, a browser, chaos
+	@$(BIN)/pytest --tier extended $(FIXED) $(ARGS)
+
+test-all: $(STAMP) $(SITE) ## all tests on both builds, in random order; resumes (SHARDS="redis web", BUILD=compiled, SEED=42)
+	@$(BIN)/python -m scripts.run_shards $(SHARDS) $(if $(BUILD),--build $(BUILD)) $(if $(SEED),--seed $(SEED)) \
+		-- $(ARGS)
 
 check: lint types ## lint, formatting, types, import contracts
 
@@ -123,6 +118,14 @@ format: $(STAMP) ## format the tree
 	@$(BIN)/ruff check --fix-only --quiet .
 	@$(BIN)/ruff format .
 
+lock: $(STAMP) ## bring constraints.txt in line with pyproject.toml (ARGS=--upgrade for the newest versions)
+	@$(BIN)/pip install --quiet --disable-pip-version-check 'uv>=0.13,<1'
+	@$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --all-extras --no-annotate \
+		--custom-compile-command 'make lock' --output-file constraints.txt pyproject.toml $(ARGS)
+
+release: $(STAMP) ## write this version's compatibility list and stored data, which closes its level
+	@$(BIN)/python -m scripts.release $(ARGS)
+
 generate: $(STAMP) ## write the generated files: flo/sync, the blocking context, the reference pages, alerts and dashboard
 	@$(BIN)/python -m scripts.generate_sync
 	@$(BIN)/python -m scripts.generate_redis_commands
@@ -134,26 +137,28 @@ site: $(SITE) ## build the manual as a website in build/site
 	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
 	@echo "built build/site; to read it: $(BIN)/mkdocs serve"
 
-pytest: $(STAMP) ## all tests; ARGS=--long adds long runs, fresh seeds and more examples
+pytest: $(STAMP) ## any tests (ARGS=tests/resp); --long adds long runs, fresh seeds and more examples
 	@$(BIN)/pytest $(PARALLEL) $(ARGS)
 
-unit: $(STAMP) ## unit and property tests alone, with fewer examples: less than a minute
+unit: $(STAMP) ## unit and property tests alone, with fewer examples
 	@$(BIN)/pytest tests/unit tests/property --hypothesis-profile quick $(PARALLEL) $(ARGS)
 
 docs: $(STAMP) ## run every example and command of the documentation
 	@$(BIN)/pytest tests/docs --long $(PARALLEL) $(ARGS)
 
-$(CHECKED)/.made: $(STAMP) $(or $(CURRENT),$(WANTED)) $(shell git ls-files tests bench docs examples 2>/dev/null)
+$(CHECKED)/.made: $(STAMP) $(or $(CURRENT),$(WANTED)) $(wildcard $(shell git ls-files --cached --others --exclude-standard 2>/dev/null))
 	@rm -rf $(CHECKED) && mkdir $(CHECKED)
 	@$(BIN)/python -m zipfile -e $(WHEEL)/*.whl $(CHECKED)
 	@rm -rf $(CHECKED)/bench
 	@tar -c --exclude='./.*' --exclude=./build --exclude=./cluster --exclude=./flo --exclude=__pycache__ . \
 		| tar -x -C $(CHECKED)
+	@cp -R .ci .dockerignore .github .gitignore $(CHECKED)
+	@# Tests of earlier releases read the history.
+	@if history=$$(git rev-parse --absolute-git-dir 2>/dev/null); then echo "gitdir: $$history" >$(CHECKED)/.git; fi
 	@touch $@
 
-compiled-pytest: $(CHECKED)/.made ## tests again on a compiled build, where it could differ
-	@cd $(CHECKED) && $(IN_CHECKED)/pytest $(PARALLEL) \
-		$(or $(ARGS),--hypothesis-profile quick -k 'not meet_every_case and not take_effect' $(DIFFERING))
+compiled-pytest: $(CHECKED)/.made ## every protocol and the server's units on a compiled build, or the tests in ARGS
+	@cd $(CHECKED) && $(IN_CHECKED)/pytest $(if $(ARGS),$(PARALLEL) $(ARGS),--tier compiled $(FIXED))
 
 compiled-checks: $(CHECKED)/.made ## all tests of nodes on it, an hour of simulation, and faults for long (MINUTES=15)
 	@cd $(CHECKED) && $(IN_CHECKED)/pytest $(PARALLEL) \

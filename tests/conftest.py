@@ -5,12 +5,12 @@ import logging
 import os
 import signal
 from collections.abc import Iterator
-from pathlib import Path
 from secrets import randbits
 from typing import cast
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from tests.support.claims import check_inserts
 from tests.support.old_release import (
@@ -20,9 +20,10 @@ from tests.support.old_release import (
     release_0_12,
     release_0_17,
 )
-from tests.support.tiers import is_quick_file, tier_of
 
 __all__ = ["before_members", "before_runs", "old_release", "release_0_12", "release_0_17"]
+
+pytest_plugins = ["tests.support.brief_output", "tests.support.selection"]
 
 # With --long: fresh examples, also where CI is set and Hypothesis would try the same every time.
 # However long one takes: nothing is timed in a test, and a machine may stand still for seconds.
@@ -62,25 +63,21 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--minutes", type=float, default=15, metavar="N", help="how long the long chaos run lasts"
     )
-    parser.addoption("--tier", choices=("quick", "extended"), help="run one tier (default: both)")
     parser.addoption("--long", action="store_true", help="also run the tests marked long")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--long") and not config.getoption("--hypothesis-profile"):
         settings.load_profile("long")
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if config.getoption("--tier") == "quick" and collection_path.match("test_*.py"):
-        return None if is_quick_file(collection_path) else True
-    return None
+    if config.getoption("--tier"):
+        # Hypothesis also draws the constants of all imported modules, so a test's examples would
+        # depend on the tests that ran before it. It has no setting for this.
+        patch, none = pytest.MonkeyPatch(), providers._local_constants
+        patch.setattr(providers, "_get_local_constants", lambda: none)
+        config.add_cleanup(patch.undo)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if tier := config.getoption("--tier"):
-        config.hook.pytest_deselected(items=[item for item in items if tier_of(item) != tier])
-        items[:] = [item for item in items if tier_of(item) == tier]
     items.sort(key=lambda item: item.get_closest_marker("early") is None)
     if config.getoption("--long"):
         return

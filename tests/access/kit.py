@@ -7,6 +7,7 @@ from flo._util.api_keys import digest_of, new_key, root_key
 from flo.wire.messages.access import RIGHTS, KeyCreate, KeyRemove, KeysChanged
 from flo.wire.messages.core import CallContext
 from tests.support.nodes import EmbeddedNodes
+from tests.support.stable_clusters import ELECTION_TIMEOUT_MS
 
 SECRET = b"0123456789abcdef" * 4
 ROOT_KEY = root_key(SECRET)
@@ -17,7 +18,11 @@ class Nodes(EmbeddedNodes):
     """`nodes[1]` is the running node 1."""
 
     def __init__(self, directory, count, **settings):
-        defaults = {"secret": SECRET, "wal": WalConfig(segment_bytes=5 << 20)}
+        defaults = {
+            "secret": SECRET,
+            "wal": WalConfig(segment_bytes=5 << 20),
+            "election_timeout_ms": ELECTION_TIMEOUT_MS,
+        }
         super().__init__(directory, count, **defaults | settings)
         self.nodes = self.running
 

@@ -280,6 +280,7 @@ async def test_everything_that_waits_ends_when_its_key_is_removed(tmp_path, capl
             await lock.release()
 
 
+@pytest.mark.extended
 async def test_keys_are_given_to_a_running_cluster_without_a_failed_call(tmp_path):
     counts = [0] * 12
 

@@ -4,7 +4,6 @@ Compiled nodes check casts and annotations at run time, so run this on both buil
 commands come from the product's tables: a new one fails here until it is called.
 """
 
-import os
 from contextlib import contextmanager
 from hashlib import sha1
 
@@ -14,7 +13,6 @@ import pytest
 import redis
 from click.testing import CliRunner
 
-from bench.harness.local_cluster import LocalCluster
 from cluster.assembly.status import build
 from cluster.doors.resp.table import GROUPS
 from cluster.engine.ironflow.catalog import call_of
@@ -26,6 +24,7 @@ from tests.access import client_port_calls, ironflow_calls
 from tests.access.certificates import Authority
 from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET
 from tests.access.route_caller import RouteCaller
+from tests.support.stable_clusters import StableLocalCluster
 from tests.support.waiting import until_sync
 
 READING_COMMANDS = """
@@ -96,7 +95,7 @@ REDIS_READS = f"""
     auth {ROOT_KEY}; quit"""
 
 
-class SecureCluster(LocalCluster):
+class SecureCluster(StableLocalCluster):
     """Two nodes, so that requests are also forwarded."""
 
     def __init__(self, directory):
@@ -109,7 +108,7 @@ class SecureCluster(LocalCluster):
         self.key = ROOT_KEY
 
     def _environment(self, node):
-        return os.environ | {
+        return super()._environment(node) | {
             "FLO_ACCESS": "required",
             "FLO_TLS_CERTIFICATE": str(self._files.certificate),
             "FLO_TLS_KEY": str(self._files.key),

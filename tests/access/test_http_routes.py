@@ -140,6 +140,7 @@ async def test_with_a_withdrawn_key(nodes, http):
 
 
 @pytest.mark.parametrize("right", RIGHTS)
+@pytest.mark.extended(after=1)
 async def test_with_a_key_of_one_namespace(nodes, http, right):
     key = await nodes.create_key(right, right, f"redis{OWN}")
     allowed = ("no key", "any key", *RIGHTS[: RIGHTS.index(right) + 1])

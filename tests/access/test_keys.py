@@ -76,6 +76,7 @@ async def test_a_node_that_was_away_is_named_and_refuses_the_key_from_its_return
         assert (await nodes.remove_key("web")).unconfirmed == ()
 
 
+@pytest.mark.extended
 async def test_keys_hold_without_a_majority_a_state_or_a_disk(tmp_path):
     async with running(tmp_path, 3) as nodes:
         key = await nodes.create_key("web")
@@ -116,6 +117,7 @@ async def test_a_removal_waits_for_the_calls_that_were_let_in_before(tmp_path):
 
 
 @pytest.mark.parametrize("keeps_open", [False, True])
+@pytest.mark.extended(after=1)
 async def test_queued_changes_of_a_caller_that_has_left_end_with_its_key(tmp_path, keeps_open):
     async with running(tmp_path, 3) as nodes:
         key = await nodes.create_key("leaver", "admin", keeps_open=keeps_open)

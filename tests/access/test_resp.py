@@ -83,6 +83,7 @@ async def test_without_a_key_only_the_commands_pass_that_send_one_or_leave(nodes
     ("key", "database"),
     [("admin", 0), ("admin", "default"), ("read", 3), ("write", 3), ("admin", 3), ("all", 3)],
 )
+@pytest.mark.extended(after=1)
 async def test_each_command_needs_its_right(nodes, key, database):
     names = {row.name for row in ROWS}
     expected = {

@@ -46,6 +46,7 @@ def read_all(connection):
 
 @on_both_loops
 @pytest.mark.parametrize("last", ["PING", "QUIT"])
+@pytest.mark.extended
 async def test_a_reply_that_takes_several_passes_keeps_its_place(tmp_path, new_loop, last):
     value = LARGE * 18
     expected = b"+OK\r\n*2\r\n" + b"$%d\r\n%b\r\n" % (len(value), value) * 2 + b":1\r\n"

@@ -89,6 +89,7 @@ def old(tmp_path_factory):
 
 
 @pytest.mark.parametrize(("count", "partitions"), [(1, 2), (3, 4), (5, 2)])
+@pytest.mark.extended(after=1)
 async def test_a_restored_cluster_serves_and_is_backed_up_again(old, tmp_path, count, partitions):
     before = files_of(old.backups)
     async with restored([old.backups, "--partitions", partitions], tmp_path / "a", count) as nodes:
@@ -188,6 +189,7 @@ async def test_former_and_restored_nodes_refuse_each_other(old, tmp_path, caplog
     assert [read_founding(each).cluster_id for each in paths] == ids
 
 
+@pytest.mark.extended
 async def test_a_lost_disk_is_repaired_in_a_restored_cluster(old, tmp_path):
     async with restored([old.backups], tmp_path, 3, start=[1, 2]) as nodes:
         lost = nodes.settings[3]["data_dir"]

@@ -58,6 +58,7 @@ def stored_calls(directory: Path) -> list[dict[str, Any]]:
 
 
 @pytest.mark.early
+@pytest.mark.nightly
 async def test_most_faults_once(tmp_path: Path) -> None:
     settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.3, 2.5), names=NAMES)
     await good_run_of(tmp_path, settings, Demanding)

@@ -41,6 +41,7 @@ class Unhurt(Events):
 
 @pytest.mark.early
 @pytest.mark.timeout(300)
+@pytest.mark.nightly
 async def test_some_faults_once(tmp_path: Path) -> None:
     settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.0), names=NAMES)
     await good_run_of(tmp_path, settings, Unhurt, has_clocks=True)
@@ -69,6 +70,7 @@ class Somebodys(ChaosCluster):
 
 
 @pytest.mark.early
+@pytest.mark.nightly
 async def test_beside_durable_functions_on_somebodys_cluster(tmp_path: Path) -> None:
     settings = Settings(FIXED_SEED, rounds_max=1, fault_s=(0.5, 0.5), names=NAMES[:1])
     blank = Result(FIXED_SEED, command="", release="", machine="", cluster="", began="")

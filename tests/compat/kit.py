@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Literal, TypeAlias, cast
 
 from bench.harness.isolated_env import run_apart
-from bench.harness.local_cluster import LocalCluster
+from tests.support.stable_clusters import StableLocalCluster
 
 Package: TypeAlias = Literal["official", "ours"]
 PACKAGES: tuple[Package, ...] = ("official", "ours")
@@ -51,7 +51,7 @@ class Runs:
         extra.mkdir(parents=True)
         for name in needs:
             (extra / name).symlink_to(import_module(name).__path__[0])
-        with LocalCluster(nodes=3, partitions=8, parent_dir=directory, keep=True) as running:
+        with StableLocalCluster(nodes=3, partitions=8, parent_dir=directory, keep=True) as running:
             return {
                 package: finish(
                     start_driver(

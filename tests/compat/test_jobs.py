@@ -12,7 +12,6 @@ from uuid import uuid4
 import pytest
 import redis.asyncio
 
-from cluster.testing import EmbeddedCluster
 from flo import FloClient, RetryPolicy
 from flo.jobs import create_runner, define_jobs, flo_driver, job, redis_driver
 from flo.jobs._json import stringify
@@ -20,6 +19,7 @@ from flo.wire.messages.redis import DATABASES, TAG
 from flo.wire.routing import partition_of
 from tests.compat.javascript import start_node
 from tests.integration.kit import eventually
+from tests.support.stable_clusters import StableEmbeddedCluster
 
 SCRIPT = Path(__file__).parent / "programs" / "jobs.js"
 EAGER = {"concurrency": 2, "poll_interval_ms": 10, "lease_ms": 120_000}
@@ -44,7 +44,7 @@ def javascript(library, port, prefix):
 
 @pytest.fixture(scope="module")
 def nodes():
-    with EmbeddedCluster() as nodes:
+    with StableEmbeddedCluster() as nodes:
         yield nodes
 
 

@@ -34,7 +34,7 @@ SEEN = {
 
 @pytest.fixture(scope="module")
 def port(tmp_path_factory):
-    with led_cluster(tmp_path_factory.mktemp("nodes")) as running:
+    with led_cluster(tmp_path_factory.mktemp("nodes"), stable=True) as running:
         yield running.client_ports[1]
 
 

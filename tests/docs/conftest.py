@@ -90,7 +90,7 @@ def _with_ports(text: str, ports: dict[int, int]) -> str:
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """Three node processes for a file. Idle ones would take a twentieth of a processor from all
     later tests."""
-    with led_cluster(tmp_path_factory.mktemp("cluster")) as running:
+    with led_cluster(tmp_path_factory.mktemp("cluster"), stable=True) as running:
         yield running
 
 

@@ -37,6 +37,7 @@ def test_the_program_runs(block: Block, site: Site) -> None:
 @pytest.mark.early
 @pytest.mark.timeout(900)  # Some pages have more than a hundred commands, each a process.
 @pytest.mark.parametrize("page", WITH_COMMANDS, ids=page_id)
+@pytest.mark.nightly
 def test_the_commands_print_what_stands_below_them(page: Path, new_site: Site) -> None:
     """In their order, since later ones show what earlier ones did."""
     for command in commands_of(page):
@@ -46,6 +47,7 @@ def test_the_commands_print_what_stands_below_them(page: Path, new_site: Site) -
 @pytest.mark.early
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("page", IN_ORDER, ids=page_id)
+@pytest.mark.nightly(after=1)  # The first is the README.
 def test_the_blocks_run_in_their_order(page: Path, new_site: Site) -> None:
     run_in_order(page, new_site, ROOT)
 

@@ -8,6 +8,7 @@ import pytest
 from bench.harness.local_cluster import LocalCluster
 from cluster.testing import EmbeddedCluster
 from tests.support.led_cluster import led_cluster
+from tests.support.stable_clusters import StableEmbeddedCluster
 
 
 @pytest.fixture
@@ -21,5 +22,5 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 def flo_cluster() -> Iterator[EmbeddedCluster]:
     """The plugin's would last for the session, and meet the disk faults that other modules inject
     into this process."""
-    with EmbeddedCluster() as running:
+    with StableEmbeddedCluster() as running:
         yield running

@@ -63,6 +63,7 @@ async def cancelled(_ctx: ActionContext) -> None:
         (cancelled, "was cancelled", 2),
     ],
 )
+@pytest.mark.extended(after=1)
 async def test_a_faulty_handler_fails_its_run(
     client: FloClient, handler: flo.ActionHandler, words: str, attempts: int
 ) -> None:

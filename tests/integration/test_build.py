@@ -49,6 +49,7 @@ def built(sources):
     return found
 
 
+@pytest.mark.nightly
 def test_a_package_names_the_commit_that_it_was_built_from(sources):
     require_program("git")
     git = ("git", "-c", "user.name=Flo", "-c", "user.email=flo@localhost")

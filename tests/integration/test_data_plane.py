@@ -212,6 +212,7 @@ class TestQueues:
 
 
 class TestStreams:
+    @pytest.mark.extended
     async def test_follow_through_a_node_that_stops(
         self, nodes: EmbeddedCluster, namespace: str
     ) -> None:

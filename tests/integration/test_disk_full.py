@@ -22,6 +22,7 @@ _TIMEOUT_S = 120
 
 @pytest.mark.timeout(_TIMEOUT_S + 30)
 @pytest.mark.parametrize("case", CASES)
+@pytest.mark.nightly(after=2)
 def test_a_full_disk_refuses_writes_and_service_returns_by_itself(
     tmp_path: Path, case: str
 ) -> None:

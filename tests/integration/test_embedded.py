@@ -48,6 +48,7 @@ async def test_they_may_start_one_after_the_other(nodes: EmbeddedNodes) -> None:
     assert found is not None
 
 
+@pytest.mark.extended
 async def test_their_clients_need_no_client_port(tmp_path: Path) -> None:
     nobody = "127.0.0.1:1"
     async with EmbeddedNodes(tmp_path, 3, partition_count=PARTITIONS, advertise=nobody) as nodes:

@@ -13,6 +13,7 @@ from bench.harness.local_cluster import LocalCluster
 from cluster.testing import EmbeddedCluster
 from tests.docs.docstrings import prints
 from tests.support.processes import child_environment
+from tests.support.stable_clusters import StableEmbeddedCluster
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
@@ -21,7 +22,7 @@ PROGRAMS = sorted(path.name for path in EXAMPLES.glob("*.py") if path.name != "_
 
 @pytest.fixture(scope="module")
 def nodes() -> Iterator[EmbeddedCluster]:
-    with EmbeddedCluster() as nodes:
+    with StableEmbeddedCluster() as nodes:
         yield nodes
 
 

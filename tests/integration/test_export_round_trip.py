@@ -258,6 +258,7 @@ async def target(tmp_path):
 
 
 @pytest.mark.parametrize("medium", ["export", "backup"])
+@pytest.mark.extended(after=1)
 async def test_an_import_has_everything(source, target, medium):
     export = (source / "export").read_bytes()
     assert len({each["type"] for each in comparable(export)}) == 17, "all types of objects"

@@ -21,11 +21,12 @@ from flo import (
 )
 from flo.sync import FloClient as BlockingClient
 from tests.integration.kit import eventually
+from tests.support.stable_clusters import StableEmbeddedCluster
 
 
 @pytest.fixture(scope="module")
 def nodes() -> Iterator[EmbeddedCluster]:
-    with EmbeddedCluster() as cluster:
+    with StableEmbeddedCluster() as cluster:
         yield cluster
 
 

@@ -60,6 +60,7 @@ async def test_a_long_pipeline_is_answered_in_order_after_the_client_has_stopped
     assert await talk.reader.read() == expected
 
 
+@pytest.mark.extended
 async def test_a_client_may_write_all_of_a_pipeline_before_it_reads(connect):
     talk, value = await connect(), bytes(100_000)
     talk.writer.write(encoded(["SET", "k", value], "GET k") * 250)

@@ -14,7 +14,7 @@ from textwrap import dedent
 import pytest
 
 from bench.harness.local_cluster import LocalCluster
-from cluster.testing import EmbeddedCluster, free_ports
+from cluster.testing import free_ports
 from flo import (
     CallFinished,
     ClientEvent,
@@ -28,6 +28,7 @@ from flo import (
     WrongLoopError,
 )
 from flo.sync import FloClient
+from tests.support.stable_clusters import StableEmbeddedCluster
 
 ROOT = Path(__file__).parents[2]
 # Far more than it takes: only for a program that hangs.
@@ -36,7 +37,7 @@ TIMEOUT_S = 60
 
 @pytest.fixture(scope="module")
 def endpoints() -> Iterator[str]:
-    with EmbeddedCluster() as cluster:
+    with StableEmbeddedCluster() as cluster:
         yield cluster.endpoints
 
 
@@ -243,6 +244,7 @@ def run_forking(text, node, namespace):
     return run_program(_FORKING + dedent(text) + end, node, namespace).splitlines()
 
 
+@pytest.mark.extended
 def test_a_forked_child_reconnects_with_a_session_of_its_own(node):
     # In the parent's session, the second child would get the stored answer of the first.
     program = """
@@ -259,6 +261,7 @@ def test_a_forked_child_reconnects_with_a_session_of_its_own(node):
     assert printed == ["1", "False 2 True", "None 3", "4", "5", "None NotConnectedError", "6"]
 
 
+@pytest.mark.extended
 def test_a_client_that_was_closed_before_the_fork_stays_closed(node):
     program = """
         closed = FloClient(sys.argv[1]).connect()
@@ -268,6 +271,7 @@ def test_a_client_that_was_closed_before_the_fork_stays_closed(node):
     assert run_forking(program, node, "closed") == ["NotConnectedError NotConnectedError"]
 
 
+@pytest.mark.extended
 def test_forks_while_other_threads_call(node):
     program = """
         def add(_=None):
@@ -292,6 +296,7 @@ def test_forks_while_other_threads_call(node):
     assert run_forking(program, node, "busy") == ["True"]
 
 
+@pytest.mark.extended
 def test_a_forked_child_leaves_locks_transactions_and_messages_to_its_parent(node):
     program = """
         client.queue.enqueue("q", b"1")
@@ -328,6 +333,7 @@ def test_a_forked_child_leaves_locks_transactions_and_messages_to_its_parent(nod
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.extended
 def test_a_forked_child_does_not_keep_its_parents_connections_open(node):
     program = """
         def connections():
@@ -382,6 +388,7 @@ def test_a_first_use_that_fails_is_tried_again(monkeypatch):
     assert threading.active_count() == before
 
 
+@pytest.mark.extended
 def test_a_program_with_a_module_level_client_forks_and_ends_without_a_warning(node):
     program = """
         import os, sys, warnings
@@ -418,6 +425,7 @@ print("done")
 """
 
 
+@pytest.mark.extended
 def test_a_program_ends_though_its_client_is_open_and_busy(endpoints: str) -> None:
     program = "import warnings; warnings.simplefilter('ignore', ResourceWarning)\n" + _EXIT
     assert run_program(program, endpoints) == "done\n"

@@ -161,6 +161,7 @@ def failures(caplog):
         (jobs, exits),
     ],
 )
+@pytest.mark.extended(after=2)
 async def test_a_failure_is_logged_and_the_work_is_repeated(client, caplog, kind, first):
     handler = Handler(first)
     async with working(await kind(client, handler, LONG_S)) as running:

@@ -100,6 +100,7 @@ def test_only_new_keys_are_let_through() -> None:
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.nightly
 def test_the_examples_of_docstrings_run(
     version: str,
     request: pytest.FixtureRequest,

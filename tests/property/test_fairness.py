@@ -91,6 +91,7 @@ WORKERS = [(order_of, 0), (order_of, 1), (order_of, 2), (order_of_actions, 3)]
 
 
 @pytest.mark.parametrize(("order_of", "seed"), WORKERS)
+@pytest.mark.extended(after=1)
 async def test_a_worker_serves_the_others_during_a_backlog(order_of, seed, monkeypatch):
     # Jobs outlast the worker's patience, so partitions compete for each seat.
     monkeypatch.setattr(loop, "_PATIENCE_S", 0.002)

@@ -72,6 +72,7 @@ def run(seed, *, rises):
 
 @interpreted_only("it replaces parts of the server")
 @pytest.mark.parametrize("seed", range(9))
+@pytest.mark.extended(after=1)
 def test_shortcuts_change_neither_results_nor_rows(seed, monkeypatch):
     with_shortcuts = run(seed, rises=True)
     monkeypatch.setattr(commands, "take_range", lambda *_: b"")
@@ -80,5 +81,6 @@ def test_shortcuts_change_neither_results_nor_rows(seed, monkeypatch):
 
 
 @pytest.mark.parametrize("seed", range(9, 12))
+@pytest.mark.extended(after=1)
 def test_level_18_changes_no_result(seed):
     assert run(seed, rises=True)[0] == run(seed, rises=False)[0]

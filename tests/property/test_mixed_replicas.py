@@ -136,6 +136,7 @@ def follow(leader, store, rng, one_in):
 
 
 @pytest.mark.parametrize("seed", range(5))
+@pytest.mark.extended(after=1)
 def test_followers_agree_with_a_leader_that_reads(seed):
     leader = Leader(rng := MixedCommands(seed))
     for _ in range(ENTRIES):

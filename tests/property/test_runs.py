@@ -169,6 +169,7 @@ def imported(leader):
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.extended(after=1)
 def test_replicas_agree_on_random_requests_also_after_an_import(seed, tmp_path):
     rng, leaders = Requests(seed), [Leader(number) for number in range(PARTITIONS)]
     states = play(rng, leaders, ROUNDS)

@@ -119,6 +119,7 @@ CONTEXTS = st.none() | st.builds(
     | wire_members.V1_ONLY,
     CONTEXTS,
 )
+@pytest.mark.extended
 def test_v1_requests(body: Body, context: CallContext | None) -> None:
     item = sent(body, context, 1)
     assert item.body == body

@@ -221,6 +221,7 @@ def requests(draw):
 @interpreted_only(NO_ANNOTATIONS)
 @seed(1)
 @given(requests())
+@pytest.mark.extended
 def test_several_fields_at_once(body):
     assert outcome(checked, body) == outcome(read_back, body)
 

@@ -98,6 +98,7 @@ def test_cut_text_is_a_valid_beginning(data: bytes, most: int) -> None:
 @seed(1)
 @settings(max_examples=20)
 @given(data=st.data())
+@pytest.mark.extended(after=8)
 def test_each_request_survives_with_its_types(kind: type, data: st.DataObject) -> None:
     body = data.draw(wire_runs.RUN_REQUESTS[kind])
     assert repr(sent(body, None, 1).body) == repr(body)

@@ -20,9 +20,16 @@ def _is_sampled(source: Path) -> bool:
     return number == len(releases) - 1 or source == kinds[number % len(kinds)]
 
 
+def _marks(source: Path):
+    """The quick tier has the oldest and the newest format."""
+    if not _is_sampled(source):
+        return pytest.mark.long
+    return () if source in (KEPT[0], KEPT[-1]) else pytest.mark.extended
+
+
 sampled = pytest.mark.parametrize(
     "kept",
-    [pytest.param(each, marks=() if _is_sampled(each) else pytest.mark.long) for each in KEPT],
+    [pytest.param(each, marks=_marks(each)) for each in KEPT],
     ids=_id,
     indirect=True,
 )

@@ -38,7 +38,7 @@ RULES.handlers[INCR] = _incr_and_note
 def build_neighbour(source):
     """Makes the next release in a directory."""
     for package in ("flo", "cluster"):
-        ignored = shutil.ignore_patterns("__pycache__")
+        ignored = shutil.ignore_patterns("__pycache__", "*.so")
         shutil.copytree(ROOT / package, source / package, ignore=ignored)
     for module, change in (("levels", _LEVELS), ("primitives/table", _TABLE)):
         with (source / "cluster" / f"{module}.py").open("a") as file:

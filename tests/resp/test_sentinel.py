@@ -5,10 +5,11 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from cluster.testing import EmbeddedCluster, HeldPorts
+from cluster.testing import HeldPorts
 from tests.resp.connection import Connection
 from tests.support.prerequisites import require_program
 from tests.support.redis_server import redis_server
+from tests.support.stable_clusters import StableEmbeddedCluster
 from tests.support.waiting import until_sync
 
 LISTS = ("MASTERS", "REPLICAS mymaster", "SLAVES mymaster", "SENTINELS mymaster")
@@ -53,7 +54,7 @@ def is_complete(port):
 
 @pytest.fixture(scope="module")
 def node_port():
-    with EmbeddedCluster() as nodes:
+    with StableEmbeddedCluster() as nodes:
         port = int(nodes.endpoints.rpartition(":")[2])
         until_sync(lambda: is_complete(port))
         yield port

@@ -33,6 +33,7 @@ def assert_steady(cluster, seconds):
 
 
 @pytest.mark.parametrize("conditions", CELLS, ids=str)
+@pytest.mark.nightly(after=4)
 def test_leaders_stay_under_load_and_are_replaced_in_time(conditions):
     seed = CELLS.index(conditions)
     cluster = settled(conditions, seed=seed)

@@ -1,62 +1,126 @@
-"""Which tests `make test` runs (the quick tier), and which `make test-all` adds (the extended one).
+"""Which command runs a test. Every test is in exactly one tier.
 
-A test is extended if it needs more than Python, or takes long. The choice is by file, so that the
-quick tier does not import the others. Every test is in exactly one tier.
+    quick      `make test`: needs only Python, and all of it takes under 4 minutes
+    extended   `.ci/run` adds these, within 30 minutes; a file that no table has is extended
+    nightly    only `make test-all` runs these
+
+The marks `extended` and `nightly` move a test to that later tier, or with `after=N` all but its
+first N cases. `file_tables.py` explains the tables.
 """
 
-from pathlib import Path
+from tests.support.file_tables import has_file
 
-TESTS = Path(__file__).parents[1]
+TIERS = ("quick", "extended", "nightly")
 
-# By folder, the names of files without `test_`. A folder that neither table has is quick.
-QUICK_ONLY = {
-    "backup": "damage restore",
+QUICK = {
+    "access": """cancelled_connect certificates cli client client_tls gate http_door http_routes
+        isolation key_files keys one_namespace operations peer_tls plain_listen resp run_ids
+        settings tls_port""",
+    "backup": "damage manifests restore",
     "bench": "liveness_figures pairing",
-    "chaos": "",
-    "compat": "",
-    "deploy": "",
+    "chaos": "ironflow_judge sourcing_judge",
+    "client_port": "dialects http inline reader websocket",
     "docs": "links reference",
-    "integration": """action_worker data_plane embedded export export_round_trip failover locks
-        other_systems resp_connections status stored_founding storing sync_client watch
+    "integration": """action_worker data_plane embedded export_round_trip failover locks
+        resp_connections stored_founding storing sync_client take_sessions unseen_deliveries
         worker_contract""",
     "integration/cli": "queue workflows",
+    "integration/engine": "loop",
+    "integration/events": "events followers lanes projections",
+    "integration/functions": """blocked current_run durable failure_handlers history jobs
+        replay sagas schedules search secrets stops strict_runs telemetry tracebacks""",
+    "integration/jobs": "busy_partition runner transitions",
     "integration/monitor": "doctor",
+    "integration/push": "checks endpoint pusher",
     "ironflow": "buckets door entities functions runs steps topics webhooks workers",
-    "promises": "public_names snippets",
+    "promises": "compare snippets",
+    "property": "*",
     "releases": "reading",
     "resp": "pubsub scripts streams",
-    "simulation": "lanes short",
-    "web/console": "",
-}
-EXTENDED_ONLY = {
-    "access": "engine_process every_route findings ironflow_keys peers_mixed",
-    "client_port": "browser hostile one_port",
-    "integration/engine": "process",
-    "integration/functions": "django kills",
-    "integration/jobs": "web",
-    "integration/push": "poster",
-    "unit": "monitoring_files version",
-    "unit/cli": "completion",
-    "web": "schemathesis",
-}
-_EXTENDED_FIXTURES = {
-    "before_members",
-    "before_runs",
-    "old_release",
-    "redis_port",
-    "release_0_12",
-    "release_0_17",
+    "simulation": "first_start short",
+    "unit": "* -monitoring_files -names -release_script -tidy -version",
+    "unit/cli": "* -completion -up_children",
+    "unit/client": "*",
+    "unit/histories": "*",
+    "unit/members": "*",
+    "unit/node": """* -export_engine -export_runs -frozen_states -large_requests -log_lines
+        -run_origins -run_places -snapshot_crashes -staging -work_per_pass""",
+    "unit/peers": "*",
+    "unit/raft": "*",
+    "unit/state": "* -import_elements -script_limits",
+    "unit/storage": "*",
+    "unit/wire": "*",
+    "unit/workflows": "*",
+    "web": "application keys node_routes parsers queues redis run_search runs streams workflows",
 }
 
+NIGHTLY = {
+    "bench": "* -command -compare -liveness_figures -pairing -peers_codecs",
+    "chaos": "deploys hooks ironflow_accounts lasting sourcing_accounts",
+    "compat": "client_cost faults redis_js_libraries redis_libraries workflow_kills",
+    "deploy": "balancers containers systemd",
+    "docs": "backup_page harness operations_pages",
+    "integration": """example_shops export_members large_redis many_tasks overload thin_disk
+        torn_states work_goes_on""",
+    "releases": "commented_secret identity level_17_checkpoints rolling rolling_engines",
+    "web/console": "data frame looks",
+}
 
-def is_quick_file(path):
-    folder, name = path.parent.relative_to(TESTS).as_posix(), path.stem.removeprefix("test_")
-    if folder in QUICK_ONLY:
-        return name in QUICK_ONLY[folder].split()
-    return name not in EXTENDED_ONLY.get(folder, "").split()
+COMPILED = {
+    "access": "every_route key_files keys peer_tls resp tls_port",
+    "chaos": "chaos",
+    "client_port": "dialects http reader websocket",
+    "integration": """builds data_plane embedded export_round_trip failover resp_connections
+        planned_restarts stored_founding storing unseen_deliveries""",
+    "integration/cli": "workflows",
+    "integration/functions": "durable",
+    "ironflow": "door workers",
+    "releases": "states",
+    "resp": "*",
+    "simulation": "short",
+    "unit": "compiled_modules founding levels placement repair",
+    "unit/node": "*",
+    "unit/peers": "*",
+    "unit/raft": "*",
+    "unit/state": "*",
+    "unit/storage": "*",
+    "unit/wire": "*",
+}
+"""What CI runs again on the compiled build, apart from nightly tests."""
+
+_EXTENDED_FIXTURES = ("before_members", "before_runs", "old_release", "redis_port", "release_0_")
+"""The beginnings of their names. They need Redis or the git history."""
 
 
-def tier_of(item):
-    """The mark `extended`, Redis or a release from git takes one test out of a quick file."""
-    is_extended = item.get_closest_marker("extended") or _EXTENDED_FIXTURES & {*item.fixturenames}
-    return "quick" if is_quick_file(item.path) and not is_extended else "extended"
+def tier_of_file(path):
+    if has_file(QUICK, path):
+        return "quick"
+    return "nightly" if has_file(NIGHTLY, path) else "extended"
+
+
+def tier_of(item, case):
+    """`case` counts the cases of a parametrized test, from 0."""
+    found = [tier_of_file(item.path)]
+    for mark in item.iter_markers():
+        if mark.name in TIERS and case >= mark.kwargs.get("after", 0):
+            found.append(mark.name)
+        elif mark.name == "long":
+            found.append("nightly")
+    if any(name.startswith(_EXTENDED_FIXTURES) for name in item.fixturenames):
+        found.append("extended")
+    if "-superseded" in item.name:  # See `release_id`.
+        found.append("nightly")
+    return max(found, key=TIERS.index)
+
+
+def may_have(path, tier):
+    """Whether a file must be imported to find all tests of a tier, or of "compiled"."""
+    if tier == "compiled":
+        return has_file(COMPILED, path)
+    return TIERS.index(tier_of_file(path)) <= TIERS.index(tier)
+
+
+def is_in(item, case, tier):
+    if tier == "compiled":
+        return has_file(COMPILED, item.path) and tier_of(item, case) != "nightly"
+    return tier_of(item, case) == tier

@@ -1,10 +1,91 @@
-"""A renamed test file must not change its tier unnoticed."""
+"""No test drops out of its tier or of all shards unnoticed."""
 
-from tests.support.tiers import EXTENDED_ONLY, QUICK_ONLY, TESTS
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.file_tables import TESTS, has_file
+from tests.support.shards import SHARDS, shard_of
+from tests.support.tiers import COMPILED, NIGHTLY, QUICK, tier_of_file
+
+FILES = sorted(TESTS.rglob("test_*.py"))
 
 
-def test_the_tiers_name_only_existing_files():
-    for folder, names in (*QUICK_ONLY.items(), *EXTENDED_ONLY.items()):
-        assert (TESTS / folder).is_dir()
-        for name in names.split():
-            assert (TESTS / folder / f"test_{name}.py").is_file()
+def test_every_pattern_matches_a_file():
+    for table in (QUICK, NIGHTLY, COMPILED, *SHARDS.values()):
+        for folder, patterns in table.items():
+            for pattern in patterns.replace("**", "*").split():
+                name = f"test_{pattern.lstrip('-')}.py"
+                assert any((TESTS / folder).glob(name)), f"{folder}/{name}"
+
+
+def test_every_file_is_in_a_shard_and_no_shard_is_empty():
+    shards = {path: shard_of(path) for path in FILES}
+    assert not [path for path in FILES if shards[path] is None]
+    assert {*shards.values()} == {*SHARDS}
+
+
+def test_no_file_is_both_quick_and_nightly():
+    assert not [path for path in FILES if has_file(QUICK, path) and has_file(NIGHTLY, path)]
+
+
+def test_the_quick_tier_has_every_area():
+    assert {shard_of(path) for path in FILES if tier_of_file(path) == "quick"} == {*SHARDS}
+
+
+@pytest.mark.parametrize(
+    ("path", "is_chosen"),
+    [
+        ("a/test_one.py", True),
+        ("a/test_slow_one.py", False),
+        ("a/below/test_one.py", False),
+        ("b/below/test_one.py", True),
+        ("c/test_one.py", False),
+    ],
+)
+def test_what_a_table_chooses(path, is_chosen):
+    assert has_file({"a": "* -slow_*", "b": "**"}, TESTS / path) is is_chosen
+
+
+MARKED = """
+import pytest
+
+@pytest.mark.extended(after=1)
+@pytest.mark.nightly(after=3)
+@pytest.mark.parametrize("case", "abcd")
+def test_it(case):
+    assert False
+"""
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("option", "cases"),
+    [
+        ("--tier=quick", "a"),
+        ("--tier=extended", "bc"),
+        ("--tier=nightly", "d"),
+        ("--tier=compiled", "abc"),
+        ("--shard=unit", "abcd"),
+    ],
+)
+def test_marks_divide_the_cases_also_in_random_order(tmp_path, option, cases):
+    shutil.copytree(TESTS / "support", tmp_path / "tests/support")
+    (tmp_path / "tests/__init__.py").touch()
+    (tmp_path / "tests/unit/raft").mkdir(parents=True)
+    (tmp_path / "tests/unit/raft/test_marked.py").write_text(MARKED)
+    plugins = ("xdist", "randomly", "tests.support.selection", "tests.support.brief_output")
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "--randomly-seed=1"]
+    ran = subprocess.run(
+        [*command, *(f"-p{each}" for each in plugins), "--brief", option],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    lines = ran.stdout.splitlines()
+    assert sorted(line[-2] for line in lines if line.startswith("failed: ")) == [*cases], ran
+    assert lines[lines.index("slowest files:") + 1].endswith("tests/unit/raft/test_marked.py")
+    assert lines[-1].startswith(f"{len(cases)} failed")

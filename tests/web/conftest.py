@@ -2,14 +2,14 @@
 
 import pytest
 
-from cluster.testing import EmbeddedCluster
 from flo.sync import FloClient
+from tests.support.stable_clusters import StableEmbeddedCluster
 from tests.web.support import checked_client
 
 
 @pytest.fixture(scope="module")
 def web_cluster():
-    with EmbeddedCluster() as cluster:
+    with StableEmbeddedCluster() as cluster:
         yield cluster
 
 

@@ -196,6 +196,7 @@ def test_a_stored_step_is_accepted(sdk, api):
     assert "meant so" in [each["reason"] for each in entries]
 
 
+@pytest.mark.extended
 def test_blocked_runs_are_counted_up_to_a_limit(api, sdk):
     def shipping(address: str) -> App:
         app = App(edition=2)

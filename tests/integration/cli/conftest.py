@@ -50,7 +50,7 @@ class Live:
 def live_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     """Three real nodes for a file. Idle ones would take a twentieth of a processor from all later
     tests."""
-    with led_cluster(tmp_path_factory.mktemp("live")) as running:
+    with led_cluster(tmp_path_factory.mktemp("live"), stable=True) as running:
         yield running
 
 

@@ -11,10 +11,10 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from cluster.testing import EmbeddedCluster
 from flo import App, Context, FloError
 from flo.cli import main
 from flo.cli.common import output
+from tests.support.stable_clusters import StableEmbeddedCluster
 
 CONTROLS = "\x1b[8m\x07\r\x7f\x9b\u202e\u2066"
 NAMES = (f"a{CONTROLS}z", "a\n\tz", "a\x9b\u202ez")
@@ -43,7 +43,7 @@ OPTIONS = {
 
 @pytest.fixture(scope="module")
 def nodes():
-    with EmbeddedCluster() as running:
+    with StableEmbeddedCluster() as running:
         yield running
 
 

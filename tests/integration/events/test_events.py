@@ -339,6 +339,7 @@ async def test_a_stopping_worker_stores_no_emit_without_its_wait(node, client, a
 
 
 @pytest.mark.parametrize("namespace", [None, "default"])
+@pytest.mark.extended(after=1)
 async def test_triggers_and_waits_go_on_after_an_import(node, client, app, namespace):
     @app.function(on="go")
     async def waits(ctx: Context) -> int:

@@ -256,6 +256,7 @@ async def test_a_new_version_builds_anew_while_the_old_worker_stands_by(client):
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.extended(after=1)
 async def test_no_event_is_missed_or_doubled_whatever_becomes_of_a_commit(
     client, monkeypatch, seed
 ):
@@ -326,6 +327,7 @@ async def test_wrong_calls_are_refused(client):
         client.new_endpoint(app, url="http://localhost:1", unsigned=True)
 
 
+@pytest.mark.extended
 async def test_the_commands(flo_cluster):
     live, (app, seen) = Live(flo_cluster.endpoints), seeing(key="who")
 

@@ -128,6 +128,7 @@ async def waiting_order(node, client, effects, edition=2):
         (2, "branch", "a new branch"),
     ],
 )
+@pytest.mark.extended(after=2)
 async def test_a_bad_deploy_blocks_and_fitting_code_beside_it_goes_on(
     node, client, edition, edit, reason
 ):

@@ -98,6 +98,7 @@ async def test_failed_waits_can_be_caught(node, client, app):
         assert (text in error, is_timeout) == (True, text.startswith("no ")), error
 
 
+@pytest.mark.extended
 async def test_a_parent_is_not_woken_for_each_child(node, client, app):
     job = app.function(same)
 
@@ -323,6 +324,7 @@ async def _unknown_start(ctx):
     await ctx.start("unknown")
 
 
+@pytest.mark.extended
 async def test_what_is_over_a_limit_ends_the_run_at_once(node, client, app):
     cases = {
         app.function(_endless): "10001 steps: at most 10000",

@@ -67,6 +67,7 @@ async def test_each_slot_starts_a_run_and_an_outage_the_last(node, client, gatew
     assert (own.status.state, own.steps, own.notes) == ("delayed", (), ())
 
 
+@pytest.mark.extended
 async def test_a_change_takes_effect_at_once(node, gateway, hours):
     await set_schedule(gateway, b"report", HOURLY)
     await node.clock.advance("35m")
@@ -86,6 +87,7 @@ async def test_a_pause_outlasts_a_deployment(node, client, gateway, hours):
     assert await hours() == [3]
 
 
+@pytest.mark.extended
 async def test_max_concurrent_skips_slots(node, client, gateway, hours):
     await set_schedule(gateway, b"report", HOURLY._replace(max_concurrent=1))
     await node.clock.advance("3h")
@@ -118,6 +120,7 @@ async def test_resume_starts_a_cancelled_run_again(node, client, gateway, hours)
     assert await hours() == [2]
 
 
+@pytest.mark.extended
 async def test_failures_do_not_end_it(node, client, gateway, hours, monkeypatch):
     await set_schedule(gateway, b"report", HOURLY)
     await node.clock.advance(0)

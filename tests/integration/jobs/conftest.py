@@ -6,9 +6,9 @@ import pytest
 import redis.asyncio
 
 import flo.sync
-from cluster.testing import EmbeddedCluster
 from flo.jobs import flo_driver, redis_driver
 from tests.support.redis_server import redis_server
+from tests.support.stable_clusters import StableEmbeddedCluster
 
 
 def pytest_itemcollected(item):
@@ -18,7 +18,7 @@ def pytest_itemcollected(item):
 
 @pytest.fixture(scope="module")
 def flo_port():
-    with EmbeddedCluster() as nodes:
+    with StableEmbeddedCluster() as nodes:
         yield int(nodes.endpoints.rpartition(":")[2])
 
 

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import click
+import pytest
 from click.testing import CliRunner
 
 from cluster.testing import HeldPorts
@@ -67,6 +68,7 @@ def test_it_helps_when_no_node_answers() -> None:
     assert json.loads(as_json.stderr)["error"]["code"] == "CONNECTION_FAILED"
 
 
+@pytest.mark.extended
 def test_with_json_also_the_last_words_of_a_node_are_json(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     node = ["node", "--log-format", "json", "--data-dir", str(tmp_path / "file" / "data")]

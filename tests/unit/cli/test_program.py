@@ -100,6 +100,7 @@ def test_names_from_elsewhere(typed: list[str], meant: str) -> None:
 @pytest.mark.parametrize(
     "path", [path for path in ALL if path and path not in GROUPS], ids=" ".join
 )
+@pytest.mark.extended(after=20)
 def test_suggestions_take_and_change_nothing(path: tuple[str, ...]) -> None:
     refused = CliRunner().invoke(main, [*path[:-1], f"{path[-1]}x"], prog_name="flo")
     reads = {"get", "ls", "list", "read", "peek", "exists", "info", "mget", "history", "jget"}
@@ -180,6 +181,7 @@ def test_the_client_needs_no_other_package():
 
 
 @pytest.mark.parametrize("module", ["flo", "flo.cli"])
+@pytest.mark.extended(after=1)
 def test_it_runs_as_a_module(module: str) -> None:
     ran = subprocess.run(
         [sys.executable, "-m", module, "--version"], capture_output=True, text=True, check=True

@@ -102,6 +102,7 @@ class TestTree:
         error = copy.copy(_Custom(3, "shop"))
         assert (str(error), error.count, error.retryable) == ("3 in shop", 3, True)
 
+    @pytest.mark.extended
     def test_crosses_a_process_pool(self) -> None:
         with (
             ProcessPoolExecutor(1, mp_context=get_context("spawn")) as pool,

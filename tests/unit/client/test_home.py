@@ -141,6 +141,7 @@ loop.close()
 """
 
 
+@pytest.mark.extended
 def test_calls_in_a_forked_child_are_refused_and_the_parent_goes_on() -> None:
     ran = subprocess.run(
         [sys.executable, "-c", FORK],

@@ -223,6 +223,7 @@ def accepted(history: list[Operation]) -> bool:
 
 
 @pytest.mark.parametrize("kinds", [REGISTER_KINDS, COUNTER_KINDS])
+@pytest.mark.extended(after=1)
 def test_a_changed_answer_in_a_long_history_is_found(kinds: tuple[Kind, ...]) -> None:
     rng = Random(7)
     history = right_history(rng, kinds, clients=6, calls=400, lost=0.01)
@@ -233,6 +234,7 @@ def test_a_changed_answer_in_a_long_history_is_found(kinds: tuple[Kind, ...]) ->
 
 
 @pytest.mark.parametrize("kinds", [REGISTER_KINDS, COUNTER_KINDS])
+@pytest.mark.extended(after=1)
 def test_thousands_of_calls_by_twenty_clients_take_few_steps(kinds: tuple[Kind, ...]) -> None:
     history = right_history(Random(1), kinds, clients=20, calls=5_000, lost=0.005)
     assert check_key(history) < 50_000

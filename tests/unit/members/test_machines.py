@@ -58,6 +58,7 @@ def changed(document, rng, away):
     return document
 
 
+@pytest.mark.extended
 def test_no_plan_of_10_000_layouts_has_two_replicas_on_one_machine():
     layouts = 0
     for seed in range(2_000):
@@ -79,6 +80,7 @@ def test_no_plan_of_10_000_layouts_has_two_replicas_on_one_machine():
     raise AssertionError(f"only {layouts} layouts")
 
 
+@pytest.mark.extended
 def test_plans_are_full_even_within_machines_and_final():
     for seed in range(100):
         rng = Random(seed)

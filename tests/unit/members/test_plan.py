@@ -74,6 +74,7 @@ def check(document, *, is_all_there):
 
 
 @pytest.mark.parametrize("has_absences", [False, True])
+@pytest.mark.extended(after=1)
 def test_every_plan_is_spread_even_and_final(has_absences):
     for seed in range(50):
         rng = Random(seed)

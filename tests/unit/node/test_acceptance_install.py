@@ -78,6 +78,7 @@ def test_row_01_30_deposed_leader_answers_nothing_from_entries_that_a_snapshot_r
 
 
 @pytest.mark.parametrize("error", [SnapshotDamaged, CorruptState, OSError])
+@pytest.mark.extended(after=1)
 def test_row_12_failed_install_acknowledges_nothing(
     error: type[Exception], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -398,6 +398,7 @@ def far_behind_world(*, log_bytes_max: int = 30_000) -> World:
     return world
 
 
+@pytest.mark.extended
 def test_log_is_kept_for_a_follower_that_is_receiving_but_not_for_ever() -> None:
     world = far_behind_world()
     leader = world.nodes[leader_of(world)]

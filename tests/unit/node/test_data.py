@@ -22,6 +22,7 @@ def test_a_node_has_a_replica_of_its_partitions(tmp_path: Path) -> None:
     NodeData(config(tmp_path)).close()
 
 
+@pytest.mark.extended
 def test_unstored_changes_of_all_partitions_are_limited(tmp_path: Path) -> None:
     data = NodeData(config(tmp_path, partition_count=256))
     replica = next(iter(data.replicas.values()))

@@ -169,6 +169,7 @@ async def test_a_start_that_fails_leaves_nothing_behind(tmp_path: Path) -> None:
         pass
 
 
+@pytest.mark.extended(after=1)
 async def test_a_start_may_be_cancelled_at_any_moment(tmp_path: Path) -> None:
     started = False
     passes = 1

@@ -93,6 +93,7 @@ def test_a_throttle_gives_no_time_beyond_the_longest_delay(runs):
 
 
 @pytest.mark.parametrize("seed", range(8))
+@pytest.mark.extended(after=1)
 def test_the_limit_holds_and_every_run_ends_whatever_happens(runs, seed):
     rng, started = Random(seed), []
     timing = {"debounce_ms": rng.choice((0, 700)), "throttle_ms": rng.choice((0, 300))}

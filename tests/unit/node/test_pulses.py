@@ -177,6 +177,7 @@ def test_an_earlier_release_gets_heartbeats_and_no_pulses():
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.extended(after=2)
 def test_after_any_faults_all_agree_on_their_leaders_and_sleep(seed):
     rng = Random(seed)
     idle = Idle(rng.choice((3, 3, 5)))

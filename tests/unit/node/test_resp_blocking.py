@@ -76,6 +76,7 @@ def test_the_time_that_a_command_blocks_is_no_latency(cluster):
         *("BZPOPMIN k 0", "BZPOPMAX j k 0", "BZMPOP 0 1 k MAX COUNT 2"),
     ],
 )
+@pytest.mark.extended(after=5)
 def test_what_is_taken_while_the_client_leaves_goes_back(cluster, pop, protocol):
     other, waiter = Connection(cluster), Connection(cluster)
     read = "ZRANGE k 0 -1 WITHSCORES" if "Z" in pop else "LRANGE k 0 -1"
@@ -120,6 +121,7 @@ def test_a_return_that_the_partition_puts_off_is_repeated(cluster):
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.extended(after=1)
 def test_no_wake_up_is_lost_and_no_element(cluster, seed):
     rng, keys, observer = Random(seed), "abcd", Connection(cluster)
     waiters, takers, pushed = {}, [], []

@@ -168,6 +168,7 @@ def test_limits_of_a_transaction_below_level_19(send, commands, runs):
     assert runs or done.endswith("after the upgrade of all nodes to Flo 0.17.0")
 
 
+@pytest.mark.extended
 def test_randomkey_reaches_all_of_many_keys(send):
     keys = [f"user:{number}" for number in range(40)]
     send(*(f"SET {key} 1" for key in keys))

@@ -78,6 +78,7 @@ def test_edits_count_towards_the_bytes_of_a_run(runs):
     assert runs.get(run).steps[0].output == outputs[15]
 
 
+@pytest.mark.extended(after=1)
 async def test_later_notes_push_out_all_but_edits(runs):
     run = waiting(runs)
     edit(runs, run, 0, b"new")

@@ -44,6 +44,7 @@ def define(runs, about, **settings):
 
 
 @pytest.mark.parametrize("is_paused", [False, True])
+@pytest.mark.extended(after=1)
 async def test_a_cancelled_saga_ends_after_its_rollback(runs, is_paused):
     runs.rule(concurrency=1, release_paused=True)
     run = saga(runs)

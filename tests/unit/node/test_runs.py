@@ -229,6 +229,7 @@ def test_listings_come_in_pages_newest_first(runs):
         ((done(b"", bytes(1 << 20)),), 16, "bytes of data, at most 16777216"),
     ],
 )
+@pytest.mark.extended(after=1)
 def test_a_report_over_a_limit_ends_the_run(runs, steps, reports, words):
     task = runs.held()
     for number in range(1, reports):

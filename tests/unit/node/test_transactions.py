@@ -269,6 +269,7 @@ class TestRefusals:
         assert reason(answer) is Reason.NO_SUCH_TRANSACTION
         assert isinstance(commit(cluster, txn, node), TxnCommitted)
 
+    @pytest.mark.extended(after=1)
     def test_too_many_operations_leave_it_usable(self, cluster: SmallCluster, node: int) -> None:
         txn = begin(cluster, node)
         for _ in range(256):

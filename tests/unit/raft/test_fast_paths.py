@@ -24,6 +24,7 @@ AT_LEAST = {
 """Minimum counts over the seeds."""
 
 
+@pytest.mark.extended
 def test_fast_paths_agree_with_the_library():
     met = sum(map(compare, SEEDS), Counter())
     assert not {name: met[name] for name, least in AT_LEAST.items() if met[name] < least}
@@ -114,6 +115,7 @@ def one_follower_is_a_majority(self, durable_index):
         (Replication, "majority_index", one_follower_is_a_majority, "commit index"),
     ],
 )
+@pytest.mark.extended(after=3)
 def test_planted_defect_is_found(owner, name, defect, what, monkeypatch):
     monkeypatch.setattr(owner, name, defect)
     compare_until_they_differ(what)

@@ -221,6 +221,7 @@ class TestDeadKeys:
         assert rows(bench, Table.HISTORY) == 0
 
     @pytest.mark.parametrize("way", ["deleted", "deleted in a transaction", "expired"])
+    @pytest.mark.extended(after=1)
     def test_deleted_keys_with_long_histories_do_not_pile_up(
         self, monkeypatch: pytest.MonkeyPatch, way: str
     ) -> None:

@@ -433,6 +433,7 @@ class TestLong:
         assert json.loads(appended) == [*LONG, 7]
         assert json_path.put(data, (len(LONG) + 1,), "7") is None
 
+    @pytest.mark.extended(after=1)
     def test_every_field_can_be_read_changed_and_deleted(self, separators: tuple[str, str]) -> None:
         model = dict(zip(NAMES, LONG, strict=True))
         data = json.dumps(model, separators=separators).encode()

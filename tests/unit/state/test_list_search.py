@@ -26,6 +26,7 @@ def story(seed):
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.extended(after=1)
 def test_replies_and_rows_are_those_of_a_walk(seed, monkeypatch):
     monkeypatch.setattr(list_rows, "MARKED_MIN", 4)
     monkeypatch.setattr(list_search, "COUNT_MIN", 1000)

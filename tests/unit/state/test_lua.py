@@ -87,6 +87,7 @@ def started(seconds, rest=lambda: True):
 
 
 @pytest.mark.parametrize("script", ENDLESS, ids=lambda each: each[-50:])
+@pytest.mark.extended(after=4)
 def test_a_script_ends_at_a_limit_that_it_cannot_catch(script):
     with pytest.raises(TooMuchError, match=r"^ERR script (ran too long|too large)"):
         run(script, seconds=0.1)

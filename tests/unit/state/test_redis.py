@@ -130,6 +130,7 @@ def test_a_transaction_beyond_a_limit_changes_nothing(bench, excess):
     assert [bench.rows(table) for table in (Table.KV, Table.ELEMENTS)] == before
 
 
+@pytest.mark.extended
 def test_below_level_19_a_large_set_is_read_from_its_nearer_end():
     bench = RedisBench(level=LARGE_REDIS - 1)
     assert "too many elements" in bench(zadd("z", 100_001)).message
@@ -197,6 +198,7 @@ def _any_command(rng):
 
 
 @pytest.mark.parametrize("seed", range(12))
+@pytest.mark.extended(after=2)
 def test_both_kinds_of_clients_leave_rows_that_agree_on_every_replica(seed):
     rng, bench = Random(seed), RedisBench(founds=seed % 2 == 0)
     for at_ms in range(200):

@@ -50,6 +50,7 @@ def test_every_command_that_writes_has_a_rule():
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.extended(after=1)
 def test_each_changed_key_has_an_event_and_a_follower_has_the_same_state(seed):
     leader, versions, names = Leader(), {}, set()
     for step in Scenario(seed, 2, is_spread=False).steps:

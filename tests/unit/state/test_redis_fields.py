@@ -113,6 +113,7 @@ def test_work_follows_what_a_command_touches(bench):
 
 
 @pytest.mark.usefixtures("small_limits")
+@pytest.mark.extended
 def test_a_command_beyond_a_limit_changes_nothing(bench):
     fill(bench, 1000)
     for number in range(9):

@@ -29,6 +29,7 @@ def fill(bench, positions):
 
 @pytest.mark.parametrize("middle", [(0, 0), (180, 10), (-179, -84), (40, 85)])
 @pytest.mark.parametrize("reach", [0.0001, 4, 180])
+@pytest.mark.extended(after=6)
 def test_a_search_misses_nothing_at_the_poles_and_the_date_line(middle, reach):
     bench, rng, sizes = RedisBench(), Random(0), set()
     fill(bench, [near(rng, middle, reach) for _ in range(50)])

@@ -77,6 +77,7 @@ def test_any_changes_keep_order_indexes_and_bytes(bench, seed):
 
 @interpreted_only("it lowers a limit")
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.extended(after=1)
 def test_marks_stay_true_under_any_changes(bench, monkeypatch, seed):
     monkeypatch.setattr(list_rows, "MARKED_MIN", 3)
     rng, model, marked = Random(seed), [], 0
@@ -133,6 +134,7 @@ def test_a_list_gets_no_marks_below_their_level():
 
 @pytest.mark.parametrize("where", ["BEFORE", "AFTER"])
 @pytest.mark.parametrize("pivot", [0, 50])
+@pytest.mark.extended(after=2)
 def test_insertions_at_one_place_move_few_elements(bench, where, pivot):
     model, moved = filled(bench, 100), 0
     for number in range(300):
@@ -161,6 +163,7 @@ def test_indexes_are_computed_where_positions_are_even(bench):
 
 
 @pytest.mark.usefixtures("small_limits")
+@pytest.mark.extended
 def test_a_list_beyond_the_limit_of_one_command(bench):
     count = SMALL.elements + 10
     model = filled(bench, count)

@@ -40,6 +40,7 @@ def reply_in(effects):
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.extended(after=1)
 def test_random_commands_leave_what_the_round_saw(seed):
     rng, bench, stamp_ms = Random(seed), RedisBench(), START_MS
     commands = [step.command for step in Scenario(seed, 2, is_spread=False).steps]

@@ -10,6 +10,7 @@ from playwright.async_api import Browser
 from cluster.testing import EmbeddedCluster
 from flo import FloClient
 from tests.support.browser import chromium
+from tests.support.stable_clusters import StableEmbeddedCluster
 from tests.web.console.console import Console, opened
 
 _numbers = count()
@@ -23,7 +24,7 @@ async def browser() -> AsyncIterator[Browser]:
 
 @pytest.fixture(scope="module")
 def nodes() -> Iterator[EmbeddedCluster]:
-    with EmbeddedCluster() as started:
+    with StableEmbeddedCluster() as started:
         yield started
 
 

@@ -1,0 +1,83 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      shards: ${{ steps.list.outputs.shards }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          shards=$(python3 -m scripts.run_shards --list)
+          echo "shards=$shards" >> "$GITHUB_OUTPUT"
+
+  shard:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        include: ${{ fromJSON(needs.list.outputs.shards) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    container:
+      image: python:3.11-bookworm
+      options: --init --privileged
+    env:
+      PYTHON: python3
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --system --add safe.directory '*'
+      - run: .ci/install all
+      # Debian's NATS cannot sync each write, so it is built from its makers' source.
+      - if: matrix.shard == 'bench'
+        uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - if: matrix.shard == 'bench'
+        run: GOBIN=/usr/local/bin go install github.com/nats-io/nats-server/v2@v2.15.1
+      - run: make test-all SHARDS=${{ matrix.shard }} BUILD=${{ matrix.build }}
+
+  # Users get the newest dependencies, not the locked ones.
+  newest-dependencies:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: make test LOCK=/dev/null
+
+  fresh-seeds:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: make simulate JOBS=4
+      - if: ${{ !cancelled() }}
+        run: make chaos
+      - if: failure()
+        uses: actions/upload-artifact@v5
+        with:
+          name: failed-runs
+          include-hidden-files: true
+          path: |
+            .simulation/
+            flo-chaos-*/

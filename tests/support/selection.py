@@ -1,0 +1,42 @@
+"""The pytest options `--tier` and `--shard`. Files outside the selection are not imported."""
+
+from collections import Counter
+
+import pytest
+
+from tests.support import tiers
+from tests.support.file_tables import TESTS
+from tests.support.shards import SHARDS, shard_of
+
+_CASES = pytest.StashKey[Counter]()
+_CASE = pytest.StashKey[int]()
+
+
+def pytest_addoption(parser):
+    parser.addoption("--tier", choices=(*tiers.TIERS, "compiled"), help="run only one tier")
+    parser.addoption("--shard", choices=SHARDS, help="run only one shard")
+
+
+def pytest_ignore_collect(collection_path, config):
+    if not collection_path.match("test_*.py") or not collection_path.is_relative_to(TESTS):
+        return None
+    tier, shard = config.getoption("--tier"), config.getoption("--shard")
+    if tier and not tiers.may_have(collection_path, tier):
+        return True
+    return True if shard and shard_of(collection_path) != shard else None
+
+
+def pytest_itemcollected(item):
+    """Numbers the cases of each test before any plugin shuffles them."""
+    cases, test = item.config.stash.setdefault(_CASES, Counter()), item.nodeid.partition("[")[0]
+    item.stash[_CASE] = cases[test]
+    cases[test] += 1
+
+
+def pytest_collection_modifyitems(config, items):
+    if tier := config.getoption("--tier"):
+        selected, others = [], []
+        for item in items:
+            (selected if tiers.is_in(item, item.stash[_CASE], tier) else others).append(item)
+        config.hook.pytest_deselected(items=others)
+        items[:] = selected
