@@ -133,6 +133,7 @@ async def test_queued_changes_of_a_caller_that_has_left_end_with_its_key(tmp_pat
         assert (await nodes.ask(wire.AuditRead(limit=1))).records[0] == newest
 
 
+@pytest.mark.extended
 async def test_a_node_that_joins_has_the_keys_before_it_serves(tmp_path):
     async with running(tmp_path) as nodes:
         await nodes.create_key("web")

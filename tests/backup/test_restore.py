@@ -139,6 +139,7 @@ async def test_what_clients_remember_does_no_harm(old, tmp_path):
             assert not isinstance(await nodes.ask(completion(each)), Refusal)
 
 
+@pytest.mark.extended
 async def test_keys_are_needed_while_only_one_node_runs_and_secrets_open(old, tmp_path):
     async with restored([old.backups], tmp_path, 3, start=[2]) as nodes:
         notes = " ".join(nodes.report["notes"])

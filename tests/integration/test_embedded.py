@@ -39,6 +39,7 @@ async def test_each_node_serves_the_whole_cluster(nodes: EmbeddedNodes) -> None:
         assert len((await nodes.client(n).kv.scan()).names) == 60
 
 
+@pytest.mark.extended
 async def test_they_may_start_one_after_the_other(nodes: EmbeddedNodes) -> None:
     for n in (1, 2, 3):
         await nodes.start(n)

@@ -192,6 +192,7 @@ async def test_an_election(client: FloClient) -> None:
     watching.cancel()
 
 
+@pytest.mark.extended
 def test_the_blocking_client(nodes: EmbeddedCluster) -> None:
     with BlockingClient(nodes.endpoints, namespace="blocking") as client:
         with client.lock("report", "3s") as lock:

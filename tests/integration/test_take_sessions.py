@@ -11,7 +11,7 @@ from flo.wire.messages.core import OpenSession
 from flo.wire.messages.deliveries import delivers
 from flo.wire.routing import partition_of
 from flo.wire.status import Ran, Reason, Refusal
-from tests.integration.test_unseen_deliveries import (
+from tests.integration.takes_kit import (
     NS,
     VALUE,
     WAIT_MS,

@@ -3,7 +3,6 @@
 import asyncio
 import json
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from itertools import islice
 
 import pyqwest
@@ -17,20 +16,13 @@ from cluster.engine.ironflow.pubsub import acks, groups, members, streams
 from tests.access.kit import SECRET
 from tests.ironflow.cluster_kit import leader_of, three  # noqa: F401
 from tests.ironflow.conftest import ENVIRONMENT_HEADER, TIMEOUT_S, running_node
+from tests.ironflow.groups_kit import LONG_MS, MANUAL, create, join
 from tests.ironflow.keys_kit import Closed
 from tests.ironflow.kit import request
 from tests.ironflow.stores_kit import exported, with_flo
 from tests.ironflow.subscriptions_kit import announced, line_to
 from tests.ironflow.topics_kit import publish, subscribe
 from tests.support.waiting import until_sync
-
-LONG_MS = 3_600_000
-MANUAL = {"ack_mode": "ACK_MODE_MANUAL", "redeliver_delay_ms": LONG_MS}
-
-
-def create(rpc, name="g", pattern="topic:a", **fields):
-    given = request(v1.CreateConsumerGroupRequest, name=name, pattern=pattern, **fields)
-    return rpc.pubsub.create_consumer_group(given)
 
 
 def get(rpc, name="g", **fields):
@@ -46,10 +38,6 @@ def update(rpc, mask, **fields):
 
 def delete(rpc, name="g"):
     rpc.pubsub.delete_consumer_group(v1.DeleteConsumerGroupRequest(name=name))
-
-
-def join(rpc, name="g"):
-    return closing(rpc.pubsub.join_consumer_group(v1.JoinConsumerGroupRequest(group_name=name)))
 
 
 def ack(rpc, event, kind="ACK", **fields):

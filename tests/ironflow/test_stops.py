@@ -11,8 +11,8 @@ from cluster.engine.ironflow.runs import definitions, feeds
 from cluster.testing import _unfinished
 from flo.wire.run_terms import RunState
 from tests.ironflow.conftest import TIMEOUT_S, running_node
+from tests.ironflow.groups_kit import LONG_MS, MANUAL, create, join
 from tests.ironflow.kit import Poller, call
-from tests.ironflow.test_consumer_groups import LONG_MS, MANUAL, create, join
 from tests.ironflow.topics_kit import publish
 from tests.support.waiting import until_sync
 

@@ -8,6 +8,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, cast
 from unittest.mock import patch
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -193,6 +194,7 @@ def test_any_bytes_are_a_line_or_malformed(line: bytes) -> None:
 
 
 @given(st.sampled_from([*EVERY_ROW, *EVERY_LONG_ROW]), st.data())
+@pytest.mark.extended
 def test_any_value_in_a_field_is_taken_or_malformed(row: Row, data: st.DataObject) -> None:
     """Accepted values can also be written to a log."""
     document = to_document(row)

@@ -41,6 +41,7 @@ def searched(sets, after_ms):
     return None
 
 
+@pytest.mark.extended
 def test_the_next_run_is_the_first_matching_minute():
     for seed in range(300):
         random = Random(seed)

@@ -28,7 +28,7 @@ async def test_a_client_reads_what_was_there_and_goes_on_with_it(kept: Kept) -> 
 
 
 @sampled
-@pytest.mark.extended(after=1)
+@pytest.mark.extended
 async def test_a_raised_level_changes_nothing_that_is_there(kept: Kept) -> None:
     async with running(kept, HeldClock(kept.at_ms), level_wait_s=0) as (client, nodes):
 

@@ -93,6 +93,7 @@ def assert_starts_at(world, level):
 
 @pytest.mark.parametrize("seed", range(8))
 @pytest.mark.parametrize("layout", LAYOUTS)
+@pytest.mark.extended(after=4)
 def test_random_restarts_delay_neither_the_level_nor_its_defaults(layout, seed):
     world = world_of(layout, seed)
     restart_at_random(world, seed)

@@ -28,6 +28,10 @@ class BriefOutput:
         self._missing = Counter()
         self._total = self._done = 0
 
+    def pytest_sessionstart(self):
+        self._terminal = self._config.pluginmanager.get_plugin("terminalreporter")
+        self._terminal._show_progress_info = False
+
     def pytest_collection_finish(self, session):
         self._total = len(session.items)
 
@@ -62,6 +66,5 @@ class BriefOutput:
             self._print(f"{seconds:6.1f} s  {path}")
 
     def _print(self, line):
-        terminal = self._config.pluginmanager.get_plugin("terminalreporter")
-        terminal.write_line(line)
-        terminal.flush()
+        self._terminal.write_line(line)
+        self._terminal.flush()

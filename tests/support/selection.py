@@ -1,6 +1,8 @@
 """The pytest options `--tier` and `--shard`. Files outside the selection are not imported."""
 
 from collections import Counter
+from contextlib import suppress
+from importlib import import_module
 
 import pytest
 
@@ -15,6 +17,21 @@ _CASE = pytest.StashKey[int]()
 def pytest_addoption(parser):
     parser.addoption("--tier", choices=(*tiers.TIERS, "compiled"), help="run only one tier")
     parser.addoption("--shard", choices=SHARDS, help="run only one shard")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session):
+    """Each worker first imports its share of a tier, and then finds the bytecode of the rest. In a
+    fresh clone, all workers would otherwise rewrite the assertions of all files."""
+    config = session.config
+    worker = getattr(config, "workerinput", None)
+    if worker and config.getoption("--tier") and not config.getoption("file_or_dir"):
+        files = [
+            each for each in TESTS.rglob("test_*.py") if not pytest_ignore_collect(each, config)
+        ]
+        for path in sorted(files)[int(worker["workerid"][2:]) :: worker["workercount"]]:
+            with suppress(Exception, pytest.skip.Exception):  # The collection reports it.
+                import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
 
 
 def pytest_ignore_collect(collection_path, config):

@@ -24,11 +24,11 @@ QUICK = {
     "integration": """action_worker data_plane embedded export_round_trip failover locks
         resp_connections stored_founding storing sync_client take_sessions unseen_deliveries
         worker_contract""",
-    "integration/cli": "queue workflows",
+    "integration/cli": "workflows",
     "integration/engine": "loop",
     "integration/events": "events followers lanes projections",
-    "integration/functions": """blocked current_run durable failure_handlers history jobs
-        replay sagas schedules search secrets stops strict_runs telemetry tracebacks""",
+    "integration/functions": """blocked current_run durable history jobs
+        replay sagas schedules search secrets strict_runs telemetry tracebacks""",
     "integration/jobs": "busy_partition runner transitions",
     "integration/monitor": "doctor",
     "integration/push": "checks endpoint pusher",
@@ -43,8 +43,8 @@ QUICK = {
     "unit/client": "*",
     "unit/histories": "*",
     "unit/members": "*",
-    "unit/node": """* -export_engine -export_runs -frozen_states -large_requests -log_lines
-        -run_origins -run_places -snapshot_crashes -staging -work_per_pass""",
+    "unit/node": """* -embedded -export_engine -export_runs -frozen_states -large_requests
+        -log_lines -run_edits -run_origins -run_places -snapshot_crashes -staging -work_per_pass""",
     "unit/peers": "*",
     "unit/raft": "*",
     "unit/state": "* -import_elements -script_limits",
@@ -108,7 +108,8 @@ def tier_of(item, case):
             found.append("nightly")
     if any(name.startswith(_EXTENDED_FIXTURES) for name in item.fixturenames):
         found.append("extended")
-    if "-superseded" in item.name:  # See `release_id`.
+    # CI runs programs and nodes of the newest release (see `release_id`), but the data of all.
+    if "-superseded" in item.name and "kept" not in item.fixturenames:
         found.append("nightly")
     return max(found, key=TIERS.index)
 

@@ -11,16 +11,14 @@ from cluster.control.admission import admit, own_identity
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
 from cluster.control.directory_files import NewDirectory, Owner, is_founded, write_founding
 from cluster.control.document import founding_document
-from cluster.control.founding import FoundingParameters, found_cluster
+from cluster.control.founding import found_cluster
 from cluster.control.joining import Welcome
 from cluster.control.key_file import load_keys
 from cluster.gate.grants import KeyTable
 from cluster.levels import ACCESS, MEMBERS
 from cluster.peers.identity import RefusalCode
 from cluster.storage.sealed_files import DataDirectoryError, write_sealed
-from cluster.util.addresses import parse_members
-
-THREE = FoundingParameters(parse_members("1=a:1,2=b:1,3=c:1"), partition_count=4)
+from tests.unit.founding_kit import THREE
 
 
 def opened(path: Path, node_id: int = 1, *, repair_ms: int = 0) -> DataDirectory:

@@ -18,6 +18,7 @@ async def same(value):
 
 
 @both_editions
+@pytest.mark.extended(after=1)
 async def test_a_year_passes_and_replays_see_the_same(node, client, app):
     replays, cleaned = [], []
 

@@ -133,7 +133,7 @@ def _no_tracebacks(caplog):
 
 @pytest.mark.parametrize("edition", [2, pytest.param(1, marks=pytest.mark.long)])
 @pytest.mark.parametrize("turn", ROUNDS)
-@pytest.mark.extended(after=2)
+@pytest.mark.extended
 async def test_on_a_node(node, client, turn, edition):
     programs, seeds = Programs(turn, edition), range(40 * turn, 40 * turn + 40)
     runs = [await client.start(programs.flow, seed) for seed in seeds]

@@ -45,6 +45,7 @@ def signature_of(method: object) -> str:
     return re.sub(r"AsyncGenerator\[(.*), None\]", r"Iterator[\1]", text)
 
 
+@pytest.mark.extended
 def test_the_generated_modules_are_up_to_date() -> None:
     for path, text in (generate() | generate_context()).items():
         assert (ROOT / path).read_text() == text, f"{path} is stale: run `make generate`"

@@ -223,7 +223,7 @@ def accepted(history: list[Operation]) -> bool:
 
 
 @pytest.mark.parametrize("kinds", [REGISTER_KINDS, COUNTER_KINDS])
-@pytest.mark.extended(after=1)
+@pytest.mark.extended
 def test_a_changed_answer_in_a_long_history_is_found(kinds: tuple[Kind, ...]) -> None:
     rng = Random(7)
     history = right_history(rng, kinds, clients=6, calls=400, lost=0.01)

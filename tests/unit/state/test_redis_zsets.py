@@ -137,7 +137,7 @@ def apply_somehow(bench, rng, words):
 @pytest.mark.parametrize(
     "seeds", [range(8), pytest.param(range(8, 200), marks=pytest.mark.long)], ids=("few", "many")
 )
-@pytest.mark.extended(after=1)
+@pytest.mark.extended
 def test_a_set_behaves_as_a_sorted_list(seeds):
     heights = set()
     for seed in seeds:
