@@ -87,7 +87,6 @@ async def test_a_pause_outlasts_a_deployment(node, client, gateway, hours):
     assert await hours() == [3]
 
 
-@pytest.mark.extended
 async def test_max_concurrent_skips_slots(node, client, gateway, hours):
     await set_schedule(gateway, b"report", HOURLY._replace(max_concurrent=1))
     await node.clock.advance("3h")

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections import Counter
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -77,6 +77,7 @@ async def test_since_is_inclusive_and_until_is_not(node, client):
     assert await client.runs.list(until=middle.created_ms) == [early]
     moment = datetime.fromtimestamp(middle.created_ms / 1000, UTC)
     assert await client.runs.list(since=moment, until=late.created_ms) == [middle]
+    assert await client.runs.list(since=moment + timedelta(milliseconds=1)) == [late]
 
 
 async def test_since_finds_a_continued_run_behind_older_ones(node, client, app):

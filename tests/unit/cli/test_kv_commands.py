@@ -95,6 +95,13 @@ def test_delete(run: Run) -> None:
     assert (gone.exit_code, json.loads(gone.stdout)) == (1, {"key": "key", "deleted": False})
 
 
+def test_a_key_that_is_named_twice_is_deleted_once(run: Run) -> None:
+    for key in "ab":
+        run("kv", "set", key, "1")
+    deleted = run("kv", "delete", "a", "a", "b")
+    assert (deleted.exit_code, deleted.stdout) == (0, "deleted 2 of 2 keys\n")
+
+
 def test_mget(run: Run) -> None:
     run("kv", "set", "a", "1")
     assert run("kv", "mget", "a").exit_code == 0

@@ -10,6 +10,7 @@ from flo._worker.acks import Desk, Key, Report
 from flo._worker.leases import Leases
 from flo.queue_types import MessageSeq
 from flo.wire.messages.outcomes import Outcome
+from tests.support.waiting import until
 
 LEASE_MS = 60
 DONE, HELD = Outcome.DONE, Outcome.HELD
@@ -102,6 +103,17 @@ async def test_a_lost_lease_is_told_and_not_renewed(setup: Setup) -> None:
     await setup.desk.until(2)
     assert setup.lost == [7]
     assert setup.desk.requests[1] == [Report(8, HELD, LEASE_MS)]
+
+
+async def test_a_refused_renewal_does_not_end_a_newer_delivery(setup: Setup) -> None:
+    setup.desk.gate.clear()
+    setup.desk.lost.add(7)
+    setup.leases.hold(MessageSeq(7, 1))
+    await setup.desk.until(1)
+    setup.leases.hold(MessageSeq(7, 2))
+    setup.desk.gate.set()
+    await until(lambda: setup.lost)
+    assert [each.token for each in setup.lost] == [2], "only its own renewal ends it"
 
 
 async def test_reports_outlast_an_outage(setup: Setup) -> None:

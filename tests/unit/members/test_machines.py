@@ -137,6 +137,12 @@ def test_a_member_that_is_away_gets_nothing_that_its_sibling_can_take():
     assert 5 not in copies(before, changes.remove(before, 4, {5}, machine=True))
 
 
+@pytest.mark.parametrize("undo", [False, True])
+def test_draining_a_machine_does_not_cancel_the_removal_of_a_member(undo):
+    document = changes.remove(grown(founded("----"), 2), 6)
+    assert changes.drain(document, 2, undo=undo, machine=True).nodes[6].state == LEAVING
+
+
 def test_a_machine_is_drained_removed_renamed_and_zoned_as_a_whole():
     document = grown(founded("----"), 2)
     scene = orders.Scene(

@@ -49,6 +49,16 @@ def test_nothing_is_appended_once_the_hold_is_over(calm):
     assert calm.nodes[1].log.last_index == last
 
 
+def test_a_restore_point_is_reported_only_once_it_is_committed(calm):
+    call(calm, HOLD)
+    told = call(calm, APPEND)
+    for _ in range(3):  # No message reaches a follower.
+        calm.nodes[1].tick()
+        calm.nodes[1].run_callbacks()
+    assert not told
+    assert calm.answer(told)[0] == 0
+
+
 def test_the_calls_of_another_cut_leave_a_hold_alone(calm):
     call(calm, HOLD)
     other = (9, (0,), False)

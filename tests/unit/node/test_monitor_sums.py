@@ -53,6 +53,13 @@ def test_outcomes(answer: Refusal, outcome: str, reason: str | None) -> None:
     assert [name for name, count in counts.reasons.items() if count] == ([reason] if reason else [])
 
 
+def test_traffic_counts_every_outcome_and_unknown_ones_as_failures():
+    counts = Counts()
+    tally = counts.tally("flo", "kv.put")
+    tally.prompt, tally.waited, tally.refused, tally.unknown = 1, 2, 4, 8
+    assert traffic_of(counts, 1)[:3] == (1000, 15, 12)
+
+
 def _traffic(running_s: int, requests: int, failures: int = 0) -> tuple[int, ...]:
     counts = Counts()
     tally = counts.tally("flo", "kv.get")

@@ -380,6 +380,16 @@ class TestDeduplication:
         bench.one(nack(2, to_dead_letter=True))
         assert not self.again(bench)
 
+    def test_a_dropped_dead_letter_leaves_it_to_a_newer_message(self, bench, monkeypatch):
+        monkeypatch.setattr(queue_moves, "DEAD_MAX", 1)
+        bench.run(enqueue(dedup=b"k"), enqueue())
+        bench.take()
+        bench.one(nack(1, to_dead_letter=True))
+        assert not self.again(bench, at_ms=300_000)
+        assert bench.take(at_ms=300_000) == [2]
+        bench.one(nack(2, to_dead_letter=True), at_ms=300_000)
+        assert self.again(bench, at_ms=300_000)
+
     def test_a_delayed_message_keeps_it_until_it_was_delivered(self, bench: QueueBench) -> None:
         bench.one(enqueue(dedup=b"k", delay_ms=600_000))
         bench.crash()

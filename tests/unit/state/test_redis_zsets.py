@@ -262,3 +262,11 @@ def test_entries_of_lower_levels_take_all_scores_for_equal(begin, left):
     bench("ZADD z 1 ann 2 bob 3 cy 4 dee")
     bench("ZREMRANGEBYLEX z [cy +")
     assert bench("ZRANGE z 0 -1") == left
+
+
+@pytest.mark.parametrize("name", ["ZUNIONSTORE", "ZINTERSTORE", "ZDIFFSTORE"])
+def test_commands_that_store_refuse_withscores(name):
+    bench = RedisBench()
+    bench("ZADD source 1 a")
+    assert "ERR syntax error" in str(bench(f"{name} target 1 source WITHSCORES"))
+    assert bench("EXISTS target") == 0
