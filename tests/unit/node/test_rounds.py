@@ -11,12 +11,12 @@ from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import SmallCluster
 
 LONG = ["EVAL", "for _ = 1, 200 do redis.call('incr', 'n') end return 1", 0]
-"""It takes several milliseconds on any machine, and the stopwatch looks once in each."""
 
 
 @pytest.fixture
-def cluster():
-    """Each reading of its clock takes `step_s`."""
+def cluster(monkeypatch):
+    """Each reading of its clock takes `step_s`, and scripts read it however fast they run."""
+    monkeypatch.setattr("cluster.primitives.redis.stopwatch.SAMPLE_S", 0.0)
     cluster = SmallCluster(owners=(1,) * 4, nodes=(1,), wal_config=WalConfig(segment_bytes=8 << 20))
     cluster.clock.step_s = 0.0
     read = cluster.clock.monotonic
@@ -117,8 +117,7 @@ def cut(cluster):
     return partition.group.last_index > last
 
 
-def test_cuts_make_a_script_begin_anew_only_once(cluster, monkeypatch):
-    monkeypatch.setattr("cluster.primitives.redis.stopwatch.SAMPLE_S", 0.0)
+def test_cuts_make_a_script_begin_anew_only_once(cluster):
     client = resting(cluster)
     assert cut(cluster)
     cluster.clock.step_s = 0.011
