@@ -30,6 +30,7 @@ def test_every_block_is_of_a_kind_that_is_tested(page: Path) -> None:
 
 
 @pytest.mark.parametrize("block", PROGRAMS, ids=lambda block: block.id)
+@pytest.mark.nightly
 def test_the_program_runs(block: Block, site: Site) -> None:
     run_program(block, site)
 

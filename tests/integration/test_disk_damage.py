@@ -87,6 +87,7 @@ async def test_damaged_log_stops_the_start_and_is_repaired_as_printed(
     assert (cluster.directory / "node-3.damaged" / "wal" / segment.name).exists()
 
 
+@pytest.mark.nightly
 async def test_damaged_value_is_never_served_and_its_state_is_rebuilt(
     cluster: TypedCluster,
 ) -> None:

@@ -185,7 +185,6 @@ async def check_that_nothing_outlives_the_supervisor(machine):
 
 
 @pytest.mark.early
-@pytest.mark.nightly
 async def test_three_machines_grow_lose_one_and_shrink(tmp_path):
     """From data of 0.12.0, under load, and without a failed call."""
     machines = Machines(3, 4, tmp_path, processes=2, keep=True)

@@ -27,6 +27,9 @@ def pytest_generate_tests(metafunc):
     if "digests" in metafunc.fixturenames:
         cases = list(to_run(everything=metafunc.config.getoption("--long")))
         ids = [f"{release_id(version)}-{kind}-{place}" for version, kind, place, _ in cases]
+        # Each command of a transcript is a process, so these are nightly, as in tests/docs.
+        marks = {"console": pytest.mark.nightly}
+        cases = [pytest.param(*each, marks=marks.get(each[1], ())) for each in cases]
         metafunc.parametrize(("written_for", "kind", "place", "digests"), cases, ids=ids)
 
 

@@ -55,15 +55,24 @@ QUICK = {
 }
 
 NIGHTLY = {
+    "backup": "restore_workers",
     "bench": "* -command -compare -liveness_figures -pairing -peers_codecs",
-    "chaos": "deploys hooks ironflow_accounts lasting sourcing_accounts",
-    "compat": "client_cost faults redis_js_libraries redis_libraries workflow_kills",
+    "chaos": "deploys hooks ironflow_accounts lasting report sourcing_accounts",
+    "client_port": "hostile",
+    "compat": """action_kills client_cost faults jobs redis_js_libraries redis_libraries
+        workflow_kills""",
     "deploy": "balancers containers systemd",
-    "docs": "backup_page harness operations_pages",
-    "integration": """example_shops export_members large_redis many_tasks overload thin_disk
-        torn_states work_goes_on""",
-    "releases": "commented_secret identity level_17_checkpoints rolling rolling_engines",
-    "web/console": "data frame looks",
+    "docs": "backup_page harness operations_pages site",
+    "integration": """bad_input example_shops examples export_members export_types large_redis
+        many_tasks other_systems overload processes queue_faults repair thin_disk torn_states
+        type_errors up work_goes_on""",
+    "integration/cli": "import_redis values_and_names worker_observability worker_processes",
+    "ironflow": "moves",
+    "releases": """cluster commented_secret identity level_17_checkpoints level_19_collections
+        rolling rolling_engines tables""",
+    "simulation": "cut_links machines",
+    "web": "schemathesis",
+    "web/console": "data frame looks workflows",
 }
 
 COMPILED = {
@@ -75,7 +84,6 @@ COMPILED = {
     "integration/cli": "workflows",
     "integration/functions": "durable",
     "ironflow": "door workers",
-    "releases": "states",
     "resp": "*",
     "simulation": "short",
     "unit": "compiled_modules founding levels placement repair",
