@@ -246,6 +246,7 @@ class Assembly:
             clocks=self.clocks,
             version=full_version(),
             pending_upgrade=self.upgrade.pending,
+            bootstrap_level=self._data.directory.bootstrap_level,
         )
         return admission
 

@@ -48,6 +48,7 @@ class NodeDescription:
         clocks: "ClockWatch",
         version: str,
         pending_upgrade: "Callable[[], str | None]",
+        bootstrap_level: "Callable[[], int]",
     ) -> None:
         self._topology = topology
         self._partitions = partitions
@@ -58,6 +59,7 @@ class NodeDescription:
         self._clocks = clocks
         self._version = version
         self._pending_upgrade = pending_upgrade
+        self._bootstrap_level = bootstrap_level
         self._leaders: list[NodeId] = []
         self._leader_changes = 0
         self._basis: list[object] = []
@@ -154,8 +156,10 @@ class NodeDescription:
         return json.dumps(document).encode()
 
     def level(self) -> int:
-        """The lowest level among this node's replicas."""
-        return min([each.replica.level for each in self._partitions.values()], default=NEWEST)
+        """The lowest level among this node's replicas. One that has not applied the level of the
+        bootstrap yet counts with that level, as its leader begins with it."""
+        lowest = min([each.replica.level for each in self._partitions.values()], default=NEWEST)
+        return lowest if lowest >= NEWEST else max(lowest, self._bootstrap_level())
 
     def own_report(self) -> bytes:
         """The message that tells other nodes about this one."""

@@ -140,3 +140,13 @@ def test_replaced_disks_do_not_make_an_upgraded_cluster_new(layout, lost):
     world.parted.clear()
     run(world, 4)
     assert max(node.directory.level for node in world.nodes.values()) == NEWEST
+
+
+def test_requests_keep_their_newer_fields_before_the_replicas_have_their_level():
+    """By this level, the router decides whether a run keeps its key and its headers."""
+    world = world_of("three")
+    assert {node.parts.describe.level() for node in world.nodes.values()} == {FIRST}
+    for pair in world.pairs:
+        world.connect(*pair)
+    assert levels(world) == {FIRST}
+    assert {node.parts.describe.level() for node in world.nodes.values()} == {NEWEST}

@@ -36,6 +36,7 @@ class Described:
             clocks=ClockWatch(1, {}, self.calls.clock, PeerClocks(self.calls.clock)),
             version="1.2.3",
             pending_upgrade=lambda: None,
+            bootstrap_level=lambda: 0,
         )
 
 
