@@ -11,7 +11,11 @@ from bench.harness.local_cluster import LocalCluster
 from tests.resp.connection import Connection, words
 
 TOO_LONG = b"ERR script ran too long"
-LONG = b"for i = 1, 5000 do redis.call('sadd', 's', i) end while true do end"
+LONG = (
+    b"for i = 1, 5000 do redis.call('sadd', 's', i) end"
+    b" local s = ('x'):rep(2000) while true do s:upper() end"
+)
+"""It runs until its time is up. An empty loop would use up its instructions within a few reads."""
 EXCESSES = {
     "while true do pcall(function() while true do end end) end": TOO_LONG,
     "local s = 'x' while true do s = s .. s end": TOO_LONG,
