@@ -1,0 +1,108 @@
+"""Which commands grow the data, judged by the command alone.
+
+Only leaders ask, before they propose. Applying an entry must not: these rules change without a
+level.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.primitives.group.operations import GROUP_OPERATIONS
+from cluster.primitives.kv import layouts as kv
+from cluster.primitives.kv.namespaces import NAMESPACE_SET
+from cluster.primitives.kv.removal import DELETE_PREFIX
+from cluster.primitives.kv.system import is_system
+from cluster.primitives.queue import layouts as queue
+from cluster.primitives.redis import growth as redis
+from cluster.primitives.redis.growth import DATA as DATA
+from cluster.primitives.redis.growth import LEASE_BYTES_MAX
+from cluster.primitives.redis.growth import NONE as NONE
+from cluster.primitives.redis.growth import WORK as WORK
+from cluster.primitives.redis.rounds import EFFECTS
+from cluster.primitives.redis.running import decode
+from cluster.primitives.runs import layouts as runs
+from cluster.primitives.stream import layouts as stream
+from cluster.primitives.transaction.layouts import TXN_COMMIT
+from cluster.primitives.transfer.operations import TRANSFER_OPERATIONS
+from cluster.state.commands import OPEN_SESSION
+from cluster.state.freeze import FREEZE
+from flo.wire.messages.redis import ATOMIC, REDIS_TAKE, REDIS_WRITE, SCRIPTED
+from flo.wire.runs import run_ops
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+_DATA: Final = (
+    *(kv.INCR, kv.JSON_SET, queue.ENQUEUE, queue.ENQUEUE_BATCH, stream.STREAM_APPEND),
+    *(run_ops.START, runs.ORIGIN_START),
+    *[each.code for each in TRANSFER_OPERATIONS if each.is_write],
+)
+_WORK: Final = (stream.STREAM_CREATE, run_ops.REPORT, run_ops.SEND, run_ops.HEAR)
+_NONE: Final = (
+    *(OPEN_SESSION, FREEZE, NAMESPACE_SET, REDIS_TAKE),
+    *(kv.DELETE, kv.EXPIRE, kv.JSON_DELETE, DELETE_PREFIX),
+    *(queue.DEQUEUE, queue.ACK, queue.NACK, queue.TOUCH, queue.SETTLE, queue.PURGE, queue.DELETE),
+    *(queue.DLQ_REQUEUE, queue.DLQ_REQUEUE_AFTER, queue.DLQ_PURGE),
+    *(queue.CONFIGURE, queue.SET_RETRIES),
+    *(stream.STREAM_TRIM, stream.STREAM_ALTER, stream.STREAM_DELETE),
+    *[each.code for each in GROUP_OPERATIONS if each.is_write],
+    *(run_ops.DEFINE, run_ops.RULE, run_ops.TAKE, run_ops.ENGINE_TAKE, run_ops.TOUCH),
+    *(run_ops.ORDER, runs.DELIVER, runs.DELIVERED),
+)
+BY_CODE: Final[dict[object, int]] = {
+    **dict.fromkeys(_DATA, DATA),
+    **dict.fromkeys(_WORK, WORK),
+    **dict.fromkeys(_NONE, NONE),
+}
+
+
+def growth_of(command: Sequence[Any]) -> int:
+    """`NONE`, `WORK` or `DATA`, for a command of the log."""
+    rule = BY_CONTENT.get(command[0])
+    return BY_CODE.get(command[0], DATA) if rule is None else rule(command)
+
+
+def _of_put(command: Sequence[Any]) -> int:
+    """Registrations of workers, and locks, are no new data."""
+    namespace, _, value, ttl_ms, _, cas = command[4:]
+    is_lock = ttl_ms and cas is not None and len(value) <= LEASE_BYTES_MAX
+    return WORK if is_lock or (namespace and is_system(namespace)) else DATA
+
+
+def _of_nested(operations: Sequence[Any]) -> int:
+    return max([NONE, *[growth_of((each[0], 0, 0, 0, *each[1:])) for each in operations]])
+
+
+def _of_commit(command: Sequence[Any]) -> int:
+    return _of_nested(command[5] if command[0] == TXN_COMMIT else (*command[5], *command[7]))
+
+
+def _of_system_commit(command: Sequence[Any]) -> int:
+    writes = any(change[1] is not None for change in command[6])
+    return max(WORK if writes else NONE, _of_nested(command[7]))
+
+
+def _of_redis(command: Sequence[Any]) -> int:
+    """A request with scripts is judged later, by its effects. Of a pipeline, whose commands may
+    come from several clients, this is the highest growth."""
+    commands = None if command[5] & SCRIPTED else decode(command[6])
+    if commands is None:
+        return NONE
+    if command[5] & ATOMIC:
+        return redis.growth_of_all(commands)
+    return max([redis.growth_of(words) for words in commands])
+
+
+def _of_effects(command: Sequence[Any]) -> int:
+    return redis.growth_of_all(decode(command[7], len(command[7])) or ())
+
+
+BY_CONTENT: Final[dict[object, Callable[[Sequence[Any]], int]]] = {
+    kv.PUT: _of_put,
+    TXN_COMMIT: _of_commit,
+    run_ops.COMMIT: _of_commit,
+    run_ops.SYSTEM_COMMIT: _of_system_commit,
+    REDIS_WRITE: _of_redis,
+    EFFECTS: _of_effects,
+}

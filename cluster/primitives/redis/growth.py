@@ -1,0 +1,181 @@
+"""Which Redis commands grow the data; see `cluster.primitives.growth`."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.redis.table import COMMANDS, look_up
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from cluster.primitives.redis.command import Words
+
+NONE: Final = 0
+"""Takes, acknowledges, deletes, moves or configures."""
+WORK: Final = 1
+"""Adds what consumers need to finish accepted work: leases, progress and results."""
+DATA: Final = 2
+"""Adds new data or new work."""
+
+LEASE_BYTES_MAX: Final = 256
+
+TAKES: Final = frozenset(
+    [
+        "blmove",
+        "blmpop",
+        "blpop",
+        "brpop",
+        "brpoplpush",
+        "bzmpop",
+        "bzpopmax",
+        "bzpopmin",
+        "lmove",
+        "lmpop",
+        "lpop",
+        "lrem",
+        "rpop",
+        "rpoplpush",
+        "smove",
+        "spop",
+        "srem",
+        "xack",
+        "xautoclaim",
+        "xclaim",
+        "xreadgroup",
+        "zmpop",
+        "zpopmax",
+        "zpopmin",
+        "zrem",
+    ]
+)
+"""These mark a transaction or a script as a consumer's. Producers use deletes and trims too."""
+PUSHES: Final = frozenset(["linsert", "lpush", "lpushx", "rpush", "rpushx", "xadd"])
+ADDING: Final = PUSHES | frozenset(
+    [
+        "append",
+        "bitfield",
+        "bitop",
+        "copy",
+        "decr",
+        "decrby",
+        "geoadd",
+        "geosearchstore",
+        "getset",
+        "hincrby",
+        "hincrbyfloat",
+        "hmset",
+        "hset",
+        "hsetnx",
+        "incr",
+        "incrby",
+        "incrbyfloat",
+        "lset",
+        "mset",
+        "msetnx",
+        "pfadd",
+        "pfmerge",
+        "psetex",
+        "sadd",
+        "sdiffstore",
+        "set",
+        "setbit",
+        "setex",
+        "setnx",
+        "setrange",
+        "sinterstore",
+        "sunionstore",
+        "zadd",
+        "zdiffstore",
+        "zincrby",
+        "zinterstore",
+        "zrangestore",
+        "zunionstore",
+    ]
+)
+STORING: Final = frozenset(("georadius", "georadiusbymember", "sort"))
+"""Reads, unless they have the option STORE."""
+NOT_ADDING: Final = TAKES | frozenset(
+    [
+        "del",
+        "eval",
+        "evalsha",
+        "expire",
+        "expireat",
+        "flo.script",
+        "flo.setevents",
+        "flushdb",
+        "getdel",
+        "getex",
+        "hdel",
+        "ltrim",
+        "persist",
+        "pexpire",
+        "pexpireat",
+        "rename",
+        "renamenx",
+        "script|flush",
+        "script|load",
+        "unlink",
+        "xdel",
+        "xgroup|create",
+        "xgroup|createconsumer",
+        "xgroup|delconsumer",
+        "xgroup|destroy",
+        "xgroup|setid",
+        "xtrim",
+        "zremrangebylex",
+        "zremrangebyrank",
+        "zremrangebyscore",
+    ]
+)
+
+_UNACKED: Final = (b"unacked", b"unacked_index")
+"""Celery writes a message there after it has popped it: a refusal would lose the message."""
+_OF_WORKERS: Final = re.compile(
+    rb"_kombu\.binding\.|\.pidbox|celery-task(set)?-meta-|:stalled(-check)?$|^rq:worker"
+    rb"|:__heartbeats__$"
+)
+"""Keys that the workers of Celery, BullMQ, RQ and Dramatiq write apart from a take."""
+
+
+def name_of(words: Words) -> str:
+    """Empty for a read or an unknown command."""
+    row = look_up(COMMANDS, words)
+    return row.name if row is not None and row.is_write and row.takes(len(words)) else ""
+
+
+def growth_of(words: Words) -> int:
+    """Of one command. A script is judged by its effects."""
+    name = name_of(words)
+    if not name or name in NOT_ADDING:
+        return NONE
+    if name in STORING:
+        return DATA if _has_option(words[2:], (b"store", b"storedist")) else NONE
+    if name == "bitfield" and not _has_option(words[2:], (b"set", b"incrby")):
+        return NONE
+    if name in ("hset", "zadd") and words[1].endswith(_UNACKED):
+        return NONE
+    return WORK if _is_lock(name, words) or _OF_WORKERS.search(words[1]) else DATA
+
+
+def growth_of_all(commands: Sequence[Words]) -> int:
+    """Of a transaction, or of the effects of a script."""
+    growth = max([NONE, *[growth_of(words) for words in commands]])
+    return WORK if growth == DATA and has_any(commands, TAKES) else growth
+
+
+def has_any(commands: Sequence[Words], names: frozenset[str]) -> bool:
+    return any(name_of(words) in names for words in commands)
+
+
+def _is_lock(name: str, words: Words) -> bool:
+    if name != "set" or len(words[2]) > LEASE_BYTES_MAX:
+        return False
+    is_exclusive = words[1].endswith(b":lock") or _has_option(words[3:], (b"nx", b"xx"))
+    return is_exclusive and _has_option(words[3:], (b"ex", b"px"))
+
+
+def _has_option(words: Words, options: Words) -> bool:
+    return any(word.lower() in options for word in words)
