@@ -6,6 +6,7 @@ It has two implementations, checked by the same conformance tests: `MemoryStore`
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -98,6 +99,29 @@ class WriteTransaction(ReadTransaction, Protocol):
     def delete(self, table: Table, key: bytes) -> bool:
         """Deletes a key; returns whether it existed. Raises `StoreFull`."""
         ...
+
+
+class StoredRows(Protocol):
+    """A state as its file has it, for one check. Its methods raise `CorruptState` for damage in the
+    structure of the file; checksums are left to the caller."""
+
+    def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """As `ReadTransaction.scan`, but each table only once from `b""`, which counts its rows."""
+        ...
+
+    def check_free_space(self) -> None:
+        """After all tables were scanned: nothing that they use is listed as free."""
+        ...
+
+
+class FileTransaction(ReadTransaction):
+    """A transaction that reads a file."""
+
+    __slots__ = ()
+
+    @abstractmethod
+    def stored_rows(self) -> StoredRows | None:
+        """Valid as long as this transaction; None if the structure cannot be checked."""
 
 
 class Store(Protocol):

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import lmdb
 
-from cluster.state.store import ReadTransaction, Table
+from cluster.state.store import FileTransaction, StoredRows, Table
+from cluster.storage.lmdb_pages import PageFile, tree_of
+from cluster.storage.lmdb_trees import NAMES, PageRows, Walk
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -23,7 +26,20 @@ class Tables:
 
     def __init__(self, env: lmdb.Environment) -> None:
         self.env = env
+        walk = self.walk(env.info()["last_txnid"])
+        if walk is not None:
+            walk.tables()  # Before LMDB reads them.
         self.databases = [self._find(table) for table in Table]
+
+    def walk(self, transaction: int) -> Walk | None:
+        """None for a file of an unknown format. Raises OSError."""
+        path = Path(self.env.path())
+        file = PageFile(path / "data.mdb" if path.is_dir() else path, self.env.stat()["psize"])
+        metas = file.metas()
+        if metas == [None, None]:
+            return None
+        meta = metas[transaction & 1]
+        return Walk(file, meta if meta is not None and meta.transaction == transaction else None)
 
     def lacking(self) -> list[Table]:
         return [Table(number) for number, found in enumerate(self.databases) if found is None]
@@ -33,7 +49,7 @@ class Tables:
         # Open transactions keep their list: they cannot use a database that is newer than they are.
         self.databases = list(self.databases)
         for table in self.lacking():
-            self.databases[table] = self.env.open_db(_name(table))
+            self.databases[table] = self.env.open_db(NAMES[table])
 
     def live_bytes(self) -> int:
         """Size of the pages of all tables."""
@@ -46,22 +62,19 @@ class Tables:
 
     def _find(self, table: Table) -> lmdb._Database | None:
         try:
-            return self.env.open_db(_name(table), create=False)
+            return self.env.open_db(NAMES[table], create=False)
         except lmdb.NotFoundError:
             return None
 
 
-def _name(table: Table) -> bytes:
-    return table.name.lower().encode()
-
-
-class LmdbReadTransaction(ReadTransaction):
+class LmdbReadTransaction(FileTransaction):
     """Reads one state."""
 
-    __slots__ = ("_cursors", "_databases", "_txn")
+    __slots__ = ("_cursors", "_databases", "_tables", "_txn")
 
     def __init__(self, txn: lmdb.Transaction[bytes], tables: Tables) -> None:
         self._txn = txn
+        self._tables = tables
         self._databases = tables.databases
         self._cursors: list[lmdb.Cursor[bytes] | None] = [None] * len(Table)
 
@@ -88,6 +101,15 @@ class LmdbReadTransaction(ReadTransaction):
         is_placed = cursor.prev() if cursor.set_range(start + b"\x00") else cursor.last()
         return cursor.iterprev() if is_placed else iter(())
 
+    def stored_rows(self) -> StoredRows | None:
+        walk = self._tables.walk(self._txn.id())
+        if walk is None:
+            return None
+        if walk.meta is not None:
+            return PageRows(walk, walk.tables())
+        # Later commits have overwritten the meta page.
+        return PageRows(walk, {name: tree_of(record) for name, record in self._txn.cursor()})
+
     def _open_cursor(self, table: Table) -> lmdb.Cursor[bytes]:
         database = self._databases[table]
         assert database is not None, "tables are created before a write begins"
@@ -99,6 +121,9 @@ class LmdbWriteTransaction(LmdbReadTransaction):
     """An uncommitted state: see `cluster.state.store.WriteTransaction`."""
 
     __slots__ = ()
+
+    def stored_rows(self) -> StoredRows | None:
+        return None
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
         (self._cursors[table] or self._open_cursor(table)).put(key, value)
