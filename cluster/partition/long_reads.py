@@ -85,6 +85,21 @@ class LongReads:
         self.count -= 1
         return running.popleft()[0]
 
+    def cancel(self, waiter: Waiter) -> bool:
+        """Ends the read of `waiter` without a result; false if it has none here."""
+        for read in self._queued:
+            if read.waiter is waiter:
+                self._queued.remove(read)
+                self.count -= 1
+                return True
+        for place, (read, work) in enumerate(self._running):
+            if read.waiter is waiter:
+                del self._running[place]
+                self.count -= 1
+                work.drop()
+                return True
+        return False
+
     def take_all(self) -> list[LongRead]:
         """Ends them without a result."""
         reads = [read for read, _ in self._running] + list(self._queued)

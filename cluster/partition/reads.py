@@ -274,6 +274,13 @@ class PartitionReads:
         self.served += 1
         read.waiter.on_result(read.result)
 
+    def cancel_long(self, waiter: Waiter) -> bool:
+        """Ends the long read of `waiter`, if it has one; the caller answers it."""
+        is_cancelled = self.long.cancel(waiter)
+        if is_cancelled:
+            self.waiting -= 1
+        return is_cancelled
+
     def _run_long(self, read: LongRead, rests: "Rests") -> None:
         with self._replica.copy(rests) as txn, suppress(ClockBehindError):
             now_ms = None if read.by_stamp else self._stamps.now_ms()
