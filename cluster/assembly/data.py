@@ -56,6 +56,7 @@ from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import segment_sequence
 from cluster.upkeep.compaction import restore_point
 from cluster.upkeep.damage import state_folder
+from cluster.util.address_space import growth_bytes
 from cluster.util.clock import SystemClock
 from flo._util.system import read_boot_id
 
@@ -67,11 +68,6 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.node")
 
 INITIALIZED = "initialized"
-_MAP_BYTES_MAX = 1 << 40
-_MAPS_BYTES = 1 << 45
-"""Address space for the states of all partitions: a process has 128 TiB, and may run several nodes.
-A map is never resized."""
-_CONTROL_MAP_BYTES = 1 << 35
 _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
 """Limit of applied changes in memory, for all replicas of a machine, and the minimum for each."""
 
@@ -98,7 +94,6 @@ class NodeData:
         except (DataDirectoryError, PlacementError) as refused:
             raise StartError(str(refused)) from refused
         self._partition_count = count = self.directory.founding.partition_count
-        self._map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // count)
         self._paces: dict[int, StorePace] = {}
         self._rest = Rest()
         self.keyring = Keyring(config.secret, config.encryption_key)
@@ -107,6 +102,7 @@ class NodeData:
             self.wal = self._open_wal(config)
             numbers = self.directory.open_partitions
             self._remove_leftovers(numbers)
+            self._growth_bytes = growth_bytes(count + 1, _stored_bytes(self._path))
             self.snapshots = {number: self._open_snapshots(number) for number in numbers}
             for number in numbers:
                 self.replicas[number] = self._open_undamaged(number)
@@ -440,7 +436,7 @@ class NodeData:
             with opening(path):
                 store = LmdbStore(
                     path,
-                    map_bytes=_CONTROL_MAP_BYTES if number == CONTROL else self._map_bytes,
+                    growth_bytes=self._growth_bytes,
                     boot_id=self._boot_id(),
                     source=source,
                     moves_source=moves,
@@ -459,6 +455,10 @@ class NodeData:
                 return replica
         except CorruptState as error:
             raise CorruptState(f"partition {number}, {path / 'data.mdb'}: {error}") from error
+
+
+def _stored_bytes(data_dir: Path) -> int:
+    return sum([each.stat().st_size for each in data_dir.glob("state/*/data.mdb")])
 
 
 def snapshot_folder(data_dir: Path, number: int) -> Path:

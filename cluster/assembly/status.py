@@ -351,7 +351,8 @@ class NodeDescription:
             "waiting": partition.unanswered,
             "commands": partition.commands_applied,
             "reads": partition.reads_served,
-            "disk_full": partition.disk_full or partition.log_full,
+            "disk_full": partition.log_full
+            or (partition.disk_full and not partition.applying.map_full),
             "broken": partition.broken,
             "level": partition.replica.level,
             # By how much the partition's time is ahead of this node's clock, and the node whose

@@ -64,6 +64,8 @@ class Copies:
         latest, applied = partition.snapshots.latest, partition.replica.applied_index
         self._compaction.retention.note_snapshot_use(asked.partition)
         is_wanted = (0 if latest is None else latest.last_index) < asked.least <= applied
+        if is_wanted and partition.applying.map_full:
+            raise OSError("the state has outgrown its memory map: restart that node")
         if is_wanted and partition.disk_full:
             raise OSError("the disk is full: free space there")
         if is_wanted and not self._compaction.want_snapshot(asked.partition, asked.least):

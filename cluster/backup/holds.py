@@ -196,6 +196,8 @@ def _deposed(number: int) -> Result:
 def _objection(number: int, partition: Partition | None) -> Result | None:
     if partition is None or partition.broken or not partition.group.accepts_proposals:
         return _deposed(number)
+    if partition.applying.map_full:
+        return partition.applying.refusal
     if partition.disk_full:
         node = partition.group.config.node_id
         return refused(Reason.WRITES_STOPPED, f"the disk of node {node} is full: free space there")

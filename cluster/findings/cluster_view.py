@@ -270,6 +270,8 @@ class Vitals(NamedTuple):
     """Those of their functions."""
     affected: tuple[Affected, ...] = ()
     """The worst cases in the partitions that it leads."""
+    full_maps: tuple[int, ...] = ()
+    """Partitions whose states have outgrown their memory maps."""
     compaction_lacks_bytes: int = 0
     """The free space that it lacks to compact a state."""
     frozen: tuple[int, ...] = ()
@@ -289,6 +291,7 @@ class Vitals(NamedTuple):
             "behind": list(self.behind),
             "uncopied": list(self.uncopied),
             "distant": list(self.distant),
+            "full_maps": list(self.full_maps),
             "frozen": list(self.frozen),
             "busy": [each._asdict() for each in self.busy],
             "stalled": [each._asdict() for each in self.stalled],
@@ -351,7 +354,7 @@ def vitals_of(document: object) -> Vitals:
     """Reads `Vitals.document`. What a node of another release leaves out, adds, or tells in another
     form is passed over."""
     told = _fields(document, Vitals())
-    for name in ("missing", "behind", "uncopied", "distant", "frozen"):
+    for name in ("missing", "behind", "uncopied", "distant", "frozen", "full_maps"):
         told[name] = tuple(each for each in _items(told, name) if type(each) is int)
     told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
     told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))

@@ -25,6 +25,7 @@ from cluster.findings.functions import (
     contested,
     unserved,
 )
+from cluster.findings.maps import outgrown
 from cluster.findings.members import (
     copies_waiting,
     machines_needed,
@@ -114,6 +115,14 @@ TABLE: tuple[Row, ...] = (
         "a node has no space for its state or log",
         full,
         "free space; the node then resumes automatically",
+        pages=True,
+    ),
+    Row(
+        "map_full",
+        "critical",
+        "a state has outgrown its memory map",
+        outgrown,
+        "restart the node, if possible with a higher limit on its address space",
         pages=True,
     ),
     Row(

@@ -72,6 +72,8 @@ class DiskWatch:
         vitals = vitals._replace(
             compaction_lacks_bytes=self._sources.parts.reclaiming.lacking_bytes
         )
+        groups = self._sources.parts.groups
+        vitals = vitals._replace(full_maps=tuple(n for n in groups if groups[n].applying.map_full))
         if now < self._next_look:
             return vitals
         self._next_look = now + EVERY_S

@@ -41,6 +41,7 @@ _OF_REPLICA: Final = frozenset(
         "upgrade_awaited",
         "replica_behind",
         "disk_full",
+        "map_full",
     )
 )
 """Findings that say why a replica is not ready, if they name its node."""

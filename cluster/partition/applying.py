@@ -4,7 +4,8 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from cluster.partition.slices import Slices
-from cluster.state.errors import StoreFull
+from cluster.state.errors import MapFull, StoreFull
+from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.config.node import Limits
@@ -23,6 +24,9 @@ _FIRST_SLICES: Final = 3
 """Longer than that, so that ordinary entries do not rest."""
 _AGAIN_S: Final = 0.5
 """Delay before storing is tried again after the disk was full."""
+_MAP_FULL: Final = (
+    b"the partition has outgrown its memory map on the leader: restart that node, see `flo doctor`"
+)
 
 
 class Applying:
@@ -35,6 +39,8 @@ class Applying:
 
     disk_full = False
     """True while the state cannot be stored; committed entries then wait to be applied."""
+    map_full = False
+    """Whether the cause is the state's memory map, and not the disk."""
     _again_at = 0.0
 
     def __init__(
@@ -69,6 +75,11 @@ class Applying:
     @property
     def is_resting(self) -> bool:
         return self._slices.is_resting
+
+    @property
+    def refusal(self) -> "Result":
+        """For calls that cannot run while the state cannot be stored."""
+        return (Reason.WRITES_STOPPED, _MAP_FULL) if self.map_full else (Reason.WRITES_STOPPED,)
 
     @property
     def has_long_work(self) -> bool:
@@ -136,10 +147,10 @@ class Applying:
     def _note_full(self, error: StoreFull) -> None:
         if not self.disk_full:
             logger.error("partition %d stops applying: %s", self._partition_id, error)
-        self.disk_full = True
+        self.disk_full, self.map_full = True, isinstance(error, MapFull)
         self._again_at = self._clock.monotonic() + _AGAIN_S
 
     def _note_space(self) -> None:
         if self.disk_full:
             logger.info("partition %d applies again", self._partition_id)
-        self.disk_full = False
+        self.disk_full = self.map_full = False

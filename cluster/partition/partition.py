@@ -149,7 +149,7 @@ class Partition:
             nobody = self.broken or self.group.is_leader
             waiter.on_not_leader(0 if nobody else self.group.leader)
         elif self.applying.disk_full or self.log_too_long:
-            waiter.on_result((Reason.WRITES_STOPPED if self.disk_full else Reason.SHARD_BUSY,))
+            waiter.on_result(self.applying.refusal if self.disk_full else (Reason.SHARD_BUSY,))
         elif command[0] in SINCE and self.refuse_new(self, command):
             TooNew(partial(self.refuse_new, self, command), waiter).confirm(self.read)
         elif not self._commands.add(command, size, waiter):
@@ -308,7 +308,7 @@ class Partition:
 
     def _serve_reads(self) -> bool:
         reads, may_read = self._reads, not self.applying.has_long_work
-        more = may_read and reads.serve(disk_full=self.disk_full)
+        more = may_read and reads.serve(self.applying.refusal if self.disk_full else None)
         if reads.long.count:
             reads.serve_long(may_begin=may_read)
         return more or reads.long.count > 0 or self.group.reads_can_start

@@ -70,7 +70,7 @@ class Proposing:
         elif self._applying.disk_full:
             rounds.drop()
             while commands.scripted:
-                commands.drop_scripted().on_result((Reason.WRITES_STOPPED,))
+                commands.drop_scripted().on_result(self._applying.refusal)
         elif rounds.is_due:
             batch = rounds.run(self._stamps.now_ms())
             if batch is None or not self._propose(batch, rounds.stamp_ms, rounds.has_rested):

@@ -9,6 +9,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.partition.long_reads import FirstTry, IsLongError, LongRead, LongReads
@@ -229,9 +230,9 @@ class PartitionReads:
             return
         self._asked[self._token] = _Asked(reads, self._clock.monotonic(), self.waiting)
 
-    def serve(self, *, disk_full: bool) -> bool:
+    def serve(self, stopped: Result | None) -> bool:
         """Answers reads whose index is confirmed and applied; true when some are left for the next
-        turn."""
+        turn. `stopped` is the refusal while nothing can be applied."""
         for ready in self._group.take_reads():
             for token in ready.tokens:
                 asked = self._asked.pop(token)
@@ -242,7 +243,7 @@ class PartitionReads:
         applied = self._group.applied_index
         # On a full disk, entries of this term that are not applied were not acknowledged to any
         # client either.
-        answers_all = disk_full and self._group.is_ready
+        answers_all = stopped is not None and self._group.is_ready
         due: list[_Confirmed] = []
         later: list[_Confirmed] = []
         for each in self._confirmed:
@@ -253,12 +254,12 @@ class PartitionReads:
         if due:
             self._confirmed = later
             rest = self._answer(due)
-        if disk_full:
+        if stopped is not None:
             # The other reads need entries that cannot be applied now, so no linearizable answer is
             # possible.
             behind, self._confirmed = self._confirmed, []
             for each in behind:
-                self._tell(each.reads, _tell_writes_stopped)
+                self._tell(each.reads, partial(_tell_call, result=stopped))
         self._confirmed = rest + self._confirmed
         return bool(rest) or len(self._new) > new
 
@@ -413,10 +414,6 @@ class PartitionReads:
             self._calls[number] -= 1
             if not self._calls[number]:
                 del self._calls[number]
-
-
-def _tell_writes_stopped(waiter: Waiter) -> None:
-    waiter.on_result((Reason.WRITES_STOPPED,))
 
 
 def _tell_call(waiter: Waiter, result: Result) -> None:

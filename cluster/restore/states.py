@@ -13,18 +13,17 @@ from cluster.gate.grants import KeyTable
 from cluster.levels import encode_level, release_of
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
-from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
+from cluster.state.errors import CorruptState, MapFull, StoreFull, UnknownCommand
 from cluster.state.store import WriteTransaction
 from cluster.storage.files import DiskFailed
 from cluster.storage.lmdb_errors import means_full
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.records import LEVEL_KIND, NOOP_KIND, Entry
 from cluster.storage.sealed_files import DataDirectoryError
+from cluster.util.address_space import growth_bytes
 from flo._backup.files import BackupError
 from flo._util.system import allow_files
 
-_MAP_BYTES_MAX, _MAPS_BYTES = 1 << 40, 1 << 44
-_CONTROL_MAP_BYTES = 1 << 35
 _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
 
 
@@ -36,6 +35,7 @@ class States:
         allow_files()
         self.folder = folder
         self.partition_count = partition_count
+        self._growth_bytes = growth_bytes(partition_count + 1)
         self.at_ms = 0
         """The moment that they show."""
         self.replicas: dict[int, Replica] = {}
@@ -73,10 +73,9 @@ class States:
         return None
 
     def open_store(self, number: int, folder: Path, snapshot: Path | None = None) -> LmdbStore:
-        map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // self.partition_count)
         return LmdbStore(
             folder,
-            map_bytes=_CONTROL_MAP_BYTES if number == CONTROL else map_bytes,
+            growth_bytes=self._growth_bytes,
             boot_id="restore",
             source=snapshot,
         )
@@ -145,6 +144,8 @@ def plain_errors(folder: Path) -> Iterator[None]:
     node, into OSError and BackupError."""
     try:
         yield
+    except MapFull as outgrown:
+        raise BackupError(str(outgrown)) from outgrown
     except (StoreFull, DiskFailed, DataDirectoryError, lmdb.Error) as error:
         cause = error.__cause__ or error
         if isinstance(cause, OSError):

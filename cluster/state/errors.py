@@ -22,3 +22,10 @@ class StoreFull(Exception):
 
     Remedy: free space, then apply the same entries again.
     """
+
+
+class MapFull(StoreFull):
+    """The state has outgrown its memory map; the disk may have space.
+
+    Remedy: open the store again, which sizes the map anew.
+    """

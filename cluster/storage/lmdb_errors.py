@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import lmdb
 
 from cluster.storage.files import NO_SPACE, DiskFailed
+from cluster.util.address_space import MORE_ADDRESS_SPACE
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -32,9 +33,7 @@ _ROOM_BYTES = 1 << 20
 def means_full(error: BaseException, folder: Path) -> bool:
     """Whether an error was for lack of space in a folder."""
     text = str(error)
-    if isinstance(error, (lmdb.DiskError, lmdb.MapFullError)) or any(
-        each in text for each in _FULL
-    ):
+    if isinstance(error, lmdb.DiskError) or any(each in text for each in _FULL):
         return True
     # LMDB reports a partial write, as on a disk that fills up, as an I/O error.
     return _DISK_ERROR in text and not _has_room(folder)
@@ -43,6 +42,11 @@ def means_full(error: BaseException, folder: Path) -> bool:
 def means_broken_disk(error: BaseException) -> bool:
     """Whether an error that does not mean a full disk comes from a disk that fails."""
     return _DISK_ERROR in str(error)
+
+
+def no_address_space(file: Path) -> OSError:
+    """The error for a file that cannot be mapped, which is no sign of damage."""
+    return OSError(errno.ENOMEM, f"no address space is left to map {file}: {MORE_ADDRESS_SPACE}")
 
 
 def _has_room(folder: Path) -> bool:

@@ -17,14 +17,15 @@ from typing import TYPE_CHECKING, Any
 
 import lmdb
 
-from cluster.state.errors import CorruptState, StoreFull
+from cluster.state.errors import CorruptState, MapFull, StoreFull
 from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.checkpoints import LmdbCheckpoints
 from cluster.storage.files import DiskFailed, SyncFailed, sync_path
-from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full
+from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full, no_address_space
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
 from cluster.storage.trust import Trust
+from cluster.util.address_space import MORE_ADDRESS_SPACE, map_bytes_for
 from cluster.util.read_ahead import ReadAhead
 from flo._util.system import IS_LINUX
 
@@ -34,10 +35,6 @@ if TYPE_CHECKING:
     from types import TracebackType
 
 _log = logging.getLogger(__name__)
-
-MAP_BYTES = 1 << 40
-"""Address space, not disk space. The map never grows, as growing it under a reader kills the
-process."""
 
 
 def _oldest_format() -> dict[str, Any]:
@@ -62,6 +59,8 @@ def read_copy(path: Path) -> Generator[LmdbReadTransaction]:
         env = lmdb.open(
             os.fspath(path), subdir=False, readonly=True, lock=False, max_dbs=len(Table)
         )
+    except lmdb.MemoryError as unmapped:
+        raise no_address_space(path) from unmapped
     except (lmdb.Error, OSError) as unopened:
         raise CorruptState(f"{path}: {unopened}") from unopened
     try:
@@ -165,13 +164,16 @@ class LmdbStore:
     `source` is such a file, or that of a closed store, and replaces any content; with
     `moves_source` it is moved, not copied. Raises OSError, and `CorruptState` when files that
     should be intact are not.
+
+    The file may grow by `growth_bytes` while it is open. Its map is never resized, since that kills
+    the process under a reader.
     """
 
     def __init__(
         self,
         path: str | os.PathLike[str],
         *,
-        map_bytes: int = MAP_BYTES,
+        growth_bytes: int | None = None,
         boot_id: str | None,
         source: Path | None = None,
         moves_source: bool = False,
@@ -185,18 +187,21 @@ class LmdbStore:
         self._trust = Trust(self.path, boot_id)
         self._trust.prepare(source, begin_anew, moves_source=moves_source)
         self.lacked_boot_id = self._trust.lacked_boot_id
-        is_new = not self._file.exists() or not self._file.stat().st_size
+        file_bytes = self._file.stat().st_size if self._file.exists() else 0
+        self.map_bytes = map_bytes_for(file_bytes, growth_bytes)
         self.read_ahead = ReadAhead(self._file)
         try:
             self._env = lmdb.open(
                 os.fspath(path),
-                map_size=map_bytes,
+                map_size=self.map_bytes,
                 max_dbs=len(Table),
                 sync=False,
                 metasync=False,
                 writemap=False,  # with it, a full disk is a SIGBUS
-                **(_OLDEST_FORMAT if is_new else {}),
+                **({} if file_bytes else _OLDEST_FORMAT),
             )
+        except lmdb.MemoryError as error:
+            raise no_address_space(self._file) from error
         except DAMAGE as error:
             raise CorruptState(f"{path}: {error}; remove this replica's state") from error
         try:
@@ -304,6 +309,11 @@ class LmdbStore:
     def note(self, error: BaseException) -> None:
         """Called with the error that ended a write transaction. Raises `StoreFull`, `CorruptState`
         or `DiskFailed` in place of errors of LMDB."""
+        if isinstance(error, lmdb.MapFullError):
+            raise MapFull(
+                f"the state in {self.path} has outgrown its memory map of {self.map_bytes >> 20}"
+                f" MiB. Each start sizes the map anew; for a much larger one, {MORE_ADDRESS_SPACE}"
+            ) from error
         if isinstance(error, (lmdb.Error, OSError)):
             if means_full(error, self.path):
                 raise StoreFull(

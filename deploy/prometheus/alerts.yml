@@ -56,6 +56,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node has no space for its state or log"
           description: "Run `flo doctor`. To do: free space; the node then resumes automatically."
+      - alert: FloMapFull
+        expr: max by (job, code) (flo_findings{code="map_full"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+          page: "true"
+        annotations:
+          summary: "{{ $labels.job }}: a state has outgrown its memory map"
+          description: "Run `flo doctor`. To do: restart the node, if possible with a higher limit on its address space."
       - alert: FloNotAccepted
         expr: max by (job, code) (flo_findings{code="not_accepted"}) > 0
         for: 5m

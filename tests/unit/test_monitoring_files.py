@@ -64,7 +64,7 @@ def test_each_finding_that_lasts_fires_once_for_its_cluster_and_two_page(tmp_pat
     }
     expected = []
     for row in TABLE:
-        page = "true" if row.code in ("no_leader", "disk_full") else "false"
+        page = "true" if row.code in ("no_leader", "disk_full", "map_full") else "false"
         labels = {"job": "flo", "code": row.code, "severity": row.severity, "page": page}
         expected.append((alert_of(row).name, _firing(row.condition, row.helps, **labels)))
     _check_rules(tmp_path, series, expected)

@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import threading
 import time
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -211,6 +211,23 @@ async def test_disk_full(one: Watched, fault: pytest.MonkeyPatch) -> None:
             await eventually("a write is refused", is_counted)
             assert found["advice"].startswith("free space on the disk of node 1")
             fault.undo()
+
+
+async def test_map_full(one: Watched, fault: pytest.MonkeyPatch) -> None:
+    fault.setattr("cluster.util.address_space.free_address_bytes", lambda: 0)
+    await one.start(1)
+    await one.ready()
+    async with one.client() as client:
+        with suppress(FloError):
+            for _ in range(40):
+                await client.queue.enqueue("backlog", bytes(30_000))
+        async with one.finding("map_full", "has outgrown its memory map"):
+            with pytest.raises(FloError, match="has outgrown its memory map"):
+                await client.queue.enqueue("backlog", b"more", timeout_ms=500)
+            assert not (await one.scrape()).sum("flo_findings", code="disk_full")
+            await one.stop(1)
+            fault.undo()
+            await one.start(1)
 
 
 async def test_disk_filling(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:

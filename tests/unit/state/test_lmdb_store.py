@@ -127,7 +127,7 @@ class TestFullDisk:
     MAP_BYTES = 512 * 1024
 
     def test_a_full_map_drops_the_transaction_and_the_store_goes_on(self, path: Path) -> None:
-        store = LmdbStore(path, map_bytes=self.MAP_BYTES, boot_id=BOOT)
+        store = LmdbStore(path, growth_bytes=self.MAP_BYTES, boot_id=BOOT)
         write(store)
 
         def overfill() -> None:
@@ -137,7 +137,7 @@ class TestFullDisk:
                     txn.put(Table.KV, b"%d" % number, bytes(4096))
 
         for _ in range(3):
-            with pytest.raises(StoreFull, match="Free space on this disk"):
+            with pytest.raises(StoreFull, match="has outgrown its memory map"):
                 overfill()
             assert value_in(store) == b"value"
         write(store, b"new")
@@ -146,7 +146,7 @@ class TestFullDisk:
         assert value_after(path, NEXT_BOOT) == b"new"
 
     def test_a_replica_repeats_what_did_not_fit(self, path: Path) -> None:
-        store = LmdbStore(path, map_bytes=self.MAP_BYTES, boot_id=BOOT)
+        store = LmdbStore(path, growth_bytes=self.MAP_BYTES, boot_id=BOOT)
         replica = Replica(store, new_machine())
         small = commands_entry(1, START_MS, put(b"a", b"1"))
         large = commands_entry(2, START_MS, put(b"b", bytes(self.MAP_BYTES)))
@@ -161,7 +161,7 @@ class TestFullDisk:
             assert replica.digest() == digest
         replica.close()
         store.close()
-        roomier = LmdbStore(path, map_bytes=8 * self.MAP_BYTES, boot_id=BOOT)
+        roomier = LmdbStore(path, growth_bytes=8 * self.MAP_BYTES, boot_id=BOOT)
         replica = Replica(roomier, new_machine())
         assert replica.apply([large], 2) == [[(0, 2)]]
         replica.store()
@@ -177,7 +177,7 @@ class TestFullDisk:
         resource.setrlimit(resource.RLIMIT_FSIZE, (200_000, hard))
         try:
             for _ in range(3):
-                with pytest.raises(StoreFull):
+                with pytest.raises(StoreFull, match="Free space on this disk"):
                     write(store, bytes(300_000))
                 assert value_in(store) == b"value"
         finally:
@@ -190,7 +190,7 @@ class TestFullDisk:
 class TestReaders:
     def test_space_is_reused_between_reads(self, path: Path) -> None:
         """A permanent reader would make every commit use new pages until the map is full."""
-        store = LmdbStore(path, map_bytes=TestFullDisk.MAP_BYTES, boot_id=BOOT)
+        store = LmdbStore(path, growth_bytes=TestFullDisk.MAP_BYTES, boot_id=BOOT)
         for number in range(500):
             write(store, b"%d" % number * 400)
             assert value_in(store) == b"%d" % number * 400
@@ -198,7 +198,7 @@ class TestReaders:
 
     def test_replica_closes_its_read_transaction_before_storing(self, path: Path) -> None:
         """A replica otherwise keeps a read transaction open all the time."""
-        store = LmdbStore(path, map_bytes=TestFullDisk.MAP_BYTES, boot_id=BOOT)
+        store = LmdbStore(path, growth_bytes=TestFullDisk.MAP_BYTES, boot_id=BOOT)
         bench = Bench(store)
         for number in range(500):
             bench.run(put(b"a", b"%d" % number * 400))

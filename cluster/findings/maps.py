@@ -1,0 +1,19 @@
+"""The finding about states that have outgrown their memory maps."""
+
+from cluster.findings.cluster_view import Known
+from cluster.findings.rows import Trouble
+from cluster.util.address_space import MORE_ADDRESS_SPACE
+
+
+def outgrown(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"node {each.node} takes no writes for partition {number}: the state has outgrown its"
+            " memory map",
+            f"restart node {each.node}, which sizes its maps anew; for much larger ones,"
+            f" {MORE_ADDRESS_SPACE}",
+            (each.node,),
+        )
+        for each in known.nodes
+        for number in each.vitals.full_maps
+    ]
