@@ -51,7 +51,7 @@ def compose():
 def manifests(variant="base"):
     """By kind and name. Only kubectl can apply the patches of another variant."""
     folder = DEPLOY / "kubernetes" / variant
-    if variant == "base":
+    if variant in ("base", "backup"):
         names = yaml.safe_load((folder / "kustomization.yaml").read_text())["resources"]
         text = "\n---\n".join((folder / name).read_text() for name in names)
     else:

@@ -156,3 +156,5 @@ def test_kubernetes_accepts_the_manifests_as_restricted_pods(tmp_path):
             outcome = "created" if variant == "base" else "configured"
             apply = ("apply", "--validate=strict", "-k", DEPLOY / "kubernetes" / variant)
             assert f"statefulset.apps/flo {outcome}" in machine.run(*kubectl, *apply)
+        apply = ("apply", "--validate=strict", "-k", DEPLOY / "kubernetes" / "backup")
+        assert "cronjob.batch/flo-backup created" in machine.run(*kubectl, *apply)

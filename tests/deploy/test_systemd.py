@@ -16,8 +16,6 @@ from flo.cli.service_manager import ServiceManager
 from tests.deploy.kit import DEPLOY, FLO, PATIENCE_S, output_of, plain_environment, unit
 from tests.support.prerequisites import require_program
 
-UNIT = DEPLOY / "systemd" / "flo.service"
-
 
 @contextmanager
 def listening(address):
@@ -116,12 +114,16 @@ def test_a_manager_that_cannot_be_reached_is_a_warning(name, tmp_path, monkeypat
     assert ["cannot send READY=1" in each for each in warnings] == [True]
 
 
-def test_systemd_finds_no_fault_and_little_exposure(tmp_path):
-    copy = tmp_path / UNIT.name
-    copy.write_text(UNIT.read_text().replace("/opt/flo/bin/flo", sys.executable))
+@pytest.mark.parametrize("name", ["flo.service", "flo-backup.service", "flo-backup.timer"])
+def test_systemd_finds_no_fault_and_little_exposure(name, tmp_path):
+    for each in (DEPLOY / "systemd").iterdir():
+        (tmp_path / each.name).write_text(
+            each.read_text().replace("/opt/flo/bin/flo", sys.executable)
+        )
     analyze = require_program("systemd-analyze")
-    verify = [analyze, "verify", "--man=no", "--recursive-errors=no", copy]
+    verify = [analyze, "verify", "--man=no", "--recursive-errors=no", tmp_path / name]
     done = subprocess.run(verify, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    assert UNIT.name not in done.stderr, "an unknown setting is only a warning"
-    output_of(analyze, "security", "--offline=true", "--threshold=20", copy)
+    assert name not in done.stderr, "an unknown setting is only a warning"
+    if name.endswith(".service"):
+        output_of(analyze, "security", "--offline=true", "--threshold=20", tmp_path / name)

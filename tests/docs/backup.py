@@ -105,7 +105,7 @@ def run_cases(
     (programs / "flo-nightly").write_text(script.text)
     (programs / "flo-nightly").chmod(0o755)
     remote = {
-        "RCLONE_CONFIG": "/dev/null",
+        "RCLONE_CONFIG": str(directory / "rclone.conf"),
         "RCLONE_CONFIG_OFFSITE_TYPE": "alias",
         "RCLONE_CONFIG_OFFSITE_REMOTE": str(directory / "storage"),
     }
@@ -120,6 +120,9 @@ def run_cases(
         cluster.stop(1)
         (cluster.directory / "node-1").rename(here / "flo-data")
     run_section(last, site)
+    uploaded = [each.read_bytes() for each in (directory / "storage").rglob("*") if each.is_file()]
+    assert uploaded
+    assert not any(b"greeting" in each for each in uploaded), "the upload is not encrypted"
 
 
 async def run_continuous(

@@ -104,10 +104,10 @@ spec:
           secret:
             secretName: flo
             defaultMode: 0440
+        # `flo backup check --replay`, `flo export --from` and `flo import` restore the data here.
         - name: tmp
           emptyDir:
-            medium: Memory
-            sizeLimit: 16Mi
+            sizeLimit: 40Gi
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -115,4 +115,6 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            storage: 20Gi
+            # Four times the data: 8 partitions of 4 GB. An existing StatefulSet refuses another
+            # size; see docs/reference/limits/operations.md#kubernetes.
+            storage: 128Gi
