@@ -22,6 +22,7 @@ from cluster.doors.http.server import HttpServer
 from cluster.doors.protocols import RESP
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import RespDoor
+from cluster.doors.resp.in_flight import InFlight
 from cluster.doors.resp.pool import Pool
 from cluster.doors.resp.sentinel_events import SentinelEvents
 from cluster.engine.host.api_port import ApiPort
@@ -290,6 +291,7 @@ class NodeCore:
         )
         self._reports = handler.reports
         self._duties = Duties(self._parts, topology, handler.reports, self._api)
+        self._in_flight = InFlight(self._parts.dispatcher)
         self._gateway = self._new_gateway(topology, handler)
         self._parts.turns.on_answered = self._gateway.flush
         self.monitor = self._new_monitor(topology)
@@ -305,6 +307,7 @@ class NodeCore:
             data=self._data,
             parts=self._parts,
             gateway=self._gateway,
+            in_flight=self._in_flight,
             network=self._network,
             reports=self._reports,
             clock=self._clock,
@@ -315,7 +318,7 @@ class NodeCore:
     def _new_gateway(self, topology: Topology, handler: NodePeerHandler) -> Gateway:
         config = self.config
         flo = partial(FloDoor, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
-        pool = Pool(self.router, self._loop.call_soon)
+        pool = Pool(self.router, self._loop.call_soon, self._in_flight)
         server = Server(config, self._clock, SystemRandom(), self._parts.broadcast)
         server.voter_count = lambda: min([len(each) for each in topology.replicas])
         server.cursors = self._parts.cursors

@@ -145,6 +145,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._end_first_line()
         self._drop_requests()
         self._answers.lose()
+        self._note_close()
         self.caller.leave()
         # An incomplete request would stay until the next collection of garbage.
         self._requests = ClientRequests(self._gateway.new_door(self._gateway.limits))
@@ -224,7 +225,13 @@ class ClientConnection(asyncio.BufferedProtocol):
         # Or it has disconnected: no request may take anything for it any more.
         self._closing = True
         self._answers.leave()
+        self._note_close()
         return True
+
+    def _note_close(self) -> None:
+        serial = self._requests.serial
+        if serial is not None:
+            serial.note_close(is_lost=self._lost, has_more=self._requests.are_pending)
 
     def pause_writing(self) -> None:
         self._has_sent = False

@@ -105,6 +105,10 @@ class Link(Protocol):
 
     def abort(self) -> None: ...
 
+    def close(self) -> None:
+        """Closes after all running requests are answered, and starts no others."""
+        ...
+
     def push(self, item: Received | Replied) -> None:
         """Queues a request or a message of the door's own, behind those of the client."""
         ...
@@ -166,6 +170,11 @@ class SerialDoor(Door):
     @abstractmethod
     def begin_anew(self) -> None:
         """Called when bytes arrive after everything was answered."""
+
+    @abstractmethod
+    def note_close(self, *, is_lost: bool, has_more: bool) -> None:
+        """The client sends nothing more. Unless the connection `is_lost`, it may still read.
+        `has_more` tells that requests wait behind those under way."""
 
     @abstractmethod
     def drop(self) -> None:

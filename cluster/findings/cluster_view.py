@@ -184,6 +184,8 @@ class Affected(NamedTuple):
     amount: int = 0
     """Runs or dead letters."""
     detail: str = ""
+    partition: int = -1
+    """Set for a Redis command, with seconds as `amount` and its client as `detail`."""
 
 
 class Vitals(NamedTuple):

@@ -25,6 +25,7 @@ from cluster.findings.functions import (
     contested,
     unserved,
 )
+from cluster.findings.hold_ups import HELD_UP, HELD_UP_MINUTES, SPLIT_WORK, held_up
 from cluster.findings.maps import outgrown
 from cluster.findings.members import (
     copies_waiting,
@@ -380,6 +381,15 @@ TABLE: tuple[Row, ...] = (
         "live workers of different apps have a function with the same name",
         contested,
         RENAME,
+    ),
+    Row(
+        HELD_UP,
+        "advisory",
+        "a Redis command, transaction or script has held up its partition for over a second, in"
+        f" the last {HELD_UP_MINUTES} minutes",
+        held_up,
+        SPLIT_WORK,
+        is_logged=False,
     ),
     Row(
         "distant_node",

@@ -22,6 +22,11 @@ _BUSY, _AGAIN = Reason.SHARD_BUSY, "try again later"
 
 # --- no room at this node ---
 
+CLIENT_LEFT = Refusal(
+    Reason.SHARD_BUSY,
+    Ran.NO,
+    "the client closed its connection during long work: keep it open until the reply",
+)
 TOO_MANY_CALLS = Refusal(_BUSY, Ran.NO, "this node has too many unanswered requests")
 TOO_MANY_BLOCKED = Refusal(Reason.TOO_MANY_WAITERS, Ran.NO, "too many blocked calls at this node")
 WRITES_FULL = Refusal(_BUSY, Ran.NO, "the byte budget for writes is used up")

@@ -13,6 +13,7 @@ from cluster.monitor.disk import DiskWatch
 from cluster.monitor.distance import DistanceWatch
 from cluster.monitor.function_metrics import FunctionEnds
 from cluster.monitor.functions import FunctionWatch
+from cluster.monitor.hold_ups import HoldUpWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
 from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch, RestartWatch
@@ -72,6 +73,7 @@ class Monitor:
         self._restarts = RestartWatch(sources.parts.partitions)
         self._plan = PlanWatch(sources)
         self._busy = BusyWatch(sources)
+        self._hold_ups = HoldUpWatch(sources.in_flight)
         self._rates = Rates()
         self._surveyor = Surveyor(sources.parts.partitions, self._is_closed)
         self._scrapes: dict[tuple[str, frozenset[bytes] | None], asyncio.Task[bytes]] = {}
@@ -117,7 +119,7 @@ class Monitor:
             busy=self._busy.look(now),
             stalled=self._copies.look(now),
             restarting=self._restarts.look(now),
-            affected=self._work.affected,
+            affected=self._hold_ups.look(now) + self._work.affected,
         )
         describe.traffic = traffic_of(self._parts.router.admission.counts, now - self._started_at)
         self._hear_others(now)

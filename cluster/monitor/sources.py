@@ -9,6 +9,7 @@ if TYPE_CHECKING:
     from cluster.control.devices import Data
     from cluster.control.topology import Topology
     from cluster.doors.gateway import Gateway
+    from cluster.doors.resp.in_flight import InFlight
     from cluster.peers.network import PeerNetwork
     from cluster.upkeep.reports import Reports
     from cluster.util.clock import Clock
@@ -25,6 +26,7 @@ class Sources:
         data: "Data",
         parts: "Assembly",
         gateway: "Gateway",
+        in_flight: "InFlight",
         network: "PeerNetwork",
         reports: "Reports",
         clock: "Clock",
@@ -35,6 +37,7 @@ class Sources:
         self.data = data
         self.parts = parts
         self.gateway = gateway
+        self.in_flight = in_flight
         self.network = network
         self.reports = reports
         self.clock = clock

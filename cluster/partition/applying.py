@@ -82,6 +82,11 @@ class Applying:
         return (Reason.WRITES_STOPPED, _MAP_FULL) if self.map_full else (Reason.WRITES_STOPPED,)
 
     @property
+    def is_in_entry(self) -> bool:
+        """Whether an entry rests, and not a long store."""
+        return self._slices.is_resting and bool(self._entries)
+
+    @property
     def has_long_work(self) -> bool:
         """Whether `run` has to go on with it in the next turn."""
         return self._slices.is_resting or (self._replica.has_long_store and not self._must_wait)

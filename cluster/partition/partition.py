@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from cluster.gate.refusals import CLIENT_LEFT
 from cluster.partition import defaults as partition_defaults
 from cluster.partition.applying import Applying
 from cluster.partition.breaking import BROKEN, tell_of
@@ -164,6 +165,14 @@ class Partition:
         else:
             self._reads.add(code, args, waiter)
 
+    def abandon(self, waiter: Waiter) -> bool:
+        """Refuses a command that is not proposed yet, or a long read; false for anything else."""
+        found = self._commands.remove(waiter) or self._rounds.withdraw(waiter)
+        if found is None and not self._reads.cancel_long(waiter):
+            return False
+        (found or waiter).on_result((int(CLIENT_LEFT.reason), CLIENT_LEFT.message.encode()))
+        return True
+
     def transact(
         self, code: int, triple: tuple[int, int, int], args: Sequence[object], waiter: CallWaiter
     ) -> None:
@@ -296,6 +305,10 @@ class Partition:
             return False
         try:
             more = self._apply()
+            commands = self._commands
+            commands.defers = self.applying.has_long_work
+            if commands.deferred and not commands.defers:
+                commands.queue_deferred()
             self._notice_leadership()
             if self._reads.waiting:
                 more = self._serve_reads() or more
@@ -322,6 +335,16 @@ class Partition:
     def leads_long_work(self) -> bool:
         """Whether calls wait for work that goes on here in slices."""
         return not self.is_asleep and self.group.is_leader and self._has_long_work
+
+    def long_work_cause(self) -> tuple[Waiter, int] | None:
+        """The request for which writes wait, and the position of its running Redis command."""
+        if self._rounds.is_resting:
+            return self._rounds.cause()
+        if not self.applying.is_in_entry:
+            return None
+        rests = self.replica.rests
+        waiter = self._commands.waiter_at(self.replica.applied_index + 1, rests.command)
+        return None if waiter is None else (waiter, rests.position)
 
     @property
     def _has_long_work(self) -> bool:

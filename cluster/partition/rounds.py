@@ -11,9 +11,10 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from cluster.partition.reads import BUGS
+from cluster.partition.reads import BUGS, Waiter
 from cluster.partition.slices import Slices
-from cluster.partition.waiting_commands import Batch
+from cluster.partition.waiting_commands import Batch, sender_of
+from cluster.state.rests import NO_RESTS
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 _REQUESTS_MAX: Final = 512
+LONG_WAIT_S: Final = 1.0
+"""A client that closes after a longer wait behind long work has given its command up."""
 
 
 class Rounds:
@@ -51,6 +54,10 @@ class Rounds:
         self._nbytes = 0
         self._has_failed = False
         """The request after those has met a bug."""
+        self._clock = clock
+        self._began_at = 0.0
+        self._rests = NO_RESTS
+        self._requests_max = _REQUESTS_MAX
 
     @property
     def is_due(self) -> bool:
@@ -81,7 +88,8 @@ class Rounds:
             self.drop()  # A backup or a new level has added an entry.
         slices = self._slices
         if not slices.is_resting:
-            self.commands.refuse_overdue_scripts()
+            self._began_at = self._clock.monotonic()
+            self.commands.refuse_overdue_scripts(self._began_at)
             self.stamp_ms, self._index = now_ms, self.group.last_index
         with self._replica.view(whole=False) as (txn, _):
             is_done = (
@@ -95,11 +103,33 @@ class Rounds:
             self.has_lost_work = True
             self._slices.drop()
 
+    def cause(self) -> tuple[Waiter, int]:
+        """The request at which the round rests, and the position of its running command."""
+        return sender_of(self.commands.scripted[len(self._effects)].waiter), self._rests.position
+
+    def withdraw(self, waiter: Waiter) -> Waiter | None:
+        """As `WaitingCommands.remove`, for a request with scripts. One that began without a long
+        wait runs to its end: it is the long work, and a retry would take as long."""
+        scripted, done = self.commands.scripted, len(self._effects)
+        place = next((at for at, e in enumerate(scripted) if sender_of(e.waiter) is waiter), -1)
+        if place < 0:
+            return None
+        if self.is_resting and place <= done:
+            if place == done and self._began_at - scripted[place].at <= LONG_WAIT_S:
+                return None
+            # The later ones have seen its changes. The finished ones get a round of their own, so
+            # that they cannot make the long one begin anew once more.
+            self._slices.drop()
+            self._requests_max = (done if place == done else done - 1) or _REQUESTS_MAX
+        return self.commands.drop_scripted(place)
+
     def _run(self, txn: ReadTransaction) -> None:
         self._effects, self._nbytes = [], 0
         self._has_failed, commands = False, self.commands
         current = self._replica.begin_round(txn, self.stamp_ms, self._slices.rest)
-        for scripted in list(islice(commands.scripted, _REQUESTS_MAX)):
+        self._rests = current.rests
+        most, self._requests_max = self._requests_max, _REQUESTS_MAX
+        for scripted in list(islice(commands.scripted, most)):
             try:
                 self._effects.append(current.run(scripted.command))
             except BUGS:
@@ -115,7 +145,7 @@ class Rounds:
         commands, batch = self.commands, Batch([], [], 0)
         for effects in self._effects:
             commands.move_scripted(batch, effects)
-        self._effects = []
+        self._effects, self._rests = [], NO_RESTS
         if self._has_failed:
             commands.drop_scripted().on_result((Reason.INTERNAL,))
         if not self.has_rested:

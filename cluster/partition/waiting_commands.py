@@ -12,7 +12,7 @@ from cluster.primitives.table import announced_by, is_scripted, work_of
 from cluster.raft.pending import PendingTable
 from cluster.raft.types import NotLeaderError
 from cluster.util.byte_budget import LARGE_BYTES
-from flo.wire.messages.redis import REDIS_WRITE
+from flo.wire.messages.redis import REDIS_TAKE, REDIS_WRITE
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class Batch:
 
 
 class Scripted:
-    """A command that waits for a round of scripts."""
+    """A command that waits for a round of scripts, or is deferred."""
 
     __slots__ = ("at", "command", "size", "waiter")
 
@@ -99,20 +99,25 @@ class _Large(Waiter):
     def __init__(self, commands: "WaitingCommands", size: int, waiter: Waiter) -> None:
         self._commands = commands
         self._size = size
-        self._waiter = waiter
+        self.waiter = waiter
         commands.count_large(size)
 
     def on_result(self, result: "Result") -> None:
         self._commands.count_large(-self._size)
-        self._waiter.on_result(result)
+        self.waiter.on_result(result)
 
     def on_not_leader(self, leader: "NodeId") -> None:
         self._commands.count_large(-self._size)
-        self._waiter.on_not_leader(leader)
+        self.waiter.on_not_leader(leader)
 
     def on_unknown(self) -> None:
         self._commands.count_large(-self._size)
-        self._waiter.on_unknown()
+        self.waiter.on_unknown()
+
+
+def sender_of(waiter: Waiter) -> Waiter:
+    """The waiter that was submitted with a command."""
+    return waiter.waiter if isinstance(waiter, _Large) else waiter
 
 
 class WaitingCommands:
@@ -130,7 +135,12 @@ class WaitingCommands:
         self._sizes: list[int] = []
         self._queue_bytes = 0
         self.scripted: deque[Scripted] = deque()
+        self.defers = False
+        self.deferred: dict[Waiter, Scripted] = {}
+        """Redis commands that have come during a long entry. In the log they would wait as long,
+        and could not be withdrawn. Other commands go on: a lease's renewal needs its time."""
         self._scripted_bytes = 0
+        """Of `scripted` and `deferred`."""
         self.long_work_at = -inf
         """When the partition was last seen at long work."""
         self._in_log: PendingTable[Proposed] = PendingTable()
@@ -142,7 +152,8 @@ class WaitingCommands:
 
     def __len__(self) -> int:
         staged = 0 if self.staging is None else len(self.staging.batch.waiters)
-        return len(self._queue) + len(self.scripted) + staged + self._in_log_commands
+        queued = len(self._queue) + len(self.scripted) + len(self.deferred)
+        return queued + staged + self._in_log_commands
 
     @property
     def are_queued(self) -> bool:
@@ -170,6 +181,10 @@ class WaitingCommands:
             self.scripted.append(Scripted(command, size, waiter, self._clock.monotonic()))
             self._scripted_bytes += size
             return True
+        if self.defers and command[0] in (REDIS_WRITE, REDIS_TAKE):
+            self.deferred[sender_of(waiter)] = Scripted(command, size, waiter, 0.0)
+            self._scripted_bytes += size
+            return True
         self._queue.append(command)
         self._waiters.append(waiter)
         self._sizes.append(size)
@@ -190,15 +205,42 @@ class WaitingCommands:
     def withdraw(self, waiter: "Waiter") -> bool:
         """Removes the queued command of `waiter`; false when it is not queued. A command that is in
         the log already will run."""
+        return self.remove(waiter) is not None
+
+    def remove(self, waiter: "Waiter") -> "Waiter | None":
+        """The same, for a caller that tells the returned waiter the outcome."""
+        deferred = self.deferred.pop(waiter, None) if self.deferred else None
+        if deferred is not None:
+            self._scripted_bytes -= deferred.size
+            self._room.give(deferred.size)
+            return deferred.waiter
+        waiters = self._waiters
+        senders = [sender_of(each) for each in waiters] if self._large_bytes else waiters
         try:
-            place = self._waiters.index(waiter)
+            place = senders.index(waiter)
         except ValueError:
-            return False
-        del self._queue[place], self._waiters[place]
+            return None
+        del self._queue[place]
         size = self._sizes.pop(place)
         self._queue_bytes -= size
         self._room.give(size)
-        return True
+        return waiters.pop(place)
+
+    def queue_deferred(self) -> None:
+        deferred, self.deferred = self.deferred, {}
+        for each in deferred.values():
+            self._queue.append(each.command)
+            self._waiters.append(each.waiter)
+            self._sizes.append(each.size)
+            self._scripted_bytes -= each.size
+            self._queue_bytes += each.size
+
+    def waiter_at(self, index: int, place: int) -> "Waiter | None":
+        """That of a command in an entry which this leader has proposed."""
+        proposed = self._in_log.peek(index)
+        if proposed is None or place >= len(proposed.waiters):
+            return None
+        return sender_of(proposed.waiters[place])
 
     def next_batch(self) -> Batch:
         """Takes the oldest commands of the queue, as many as fit in one entry."""
@@ -223,17 +265,17 @@ class WaitingCommands:
         batch.waiters.append(scripted.waiter)
         batch.nbytes += scripted.size
 
-    def drop_scripted(self) -> "Waiter":
-        """Removes the oldest command with scripts; the caller tells its waiter."""
-        scripted = self.scripted.popleft()
+    def drop_scripted(self, place: int = 0) -> "Waiter":
+        """Removes a command with scripts, by default the oldest; the caller tells its waiter."""
+        scripted = self.scripted[place]
+        del self.scripted[place]
         self._scripted_bytes -= scripted.size
         self._room.give(scripted.size)
         return scripted.waiter
 
-    def refuse_overdue_scripts(self) -> None:
+    def refuse_overdue_scripts(self, now: float) -> None:
         """`Pace` cannot foresee how long scripts take. Those of calls that have timed out would
         keep all later ones waiting until these time out too."""
-        now = self._clock.monotonic()
         oldest = now - _SCRIPT_PATIENCE * self._limits.partition_wait_s
         if self.long_work_at > oldest:
             oldest = min(oldest, now - _LONG_PATIENCE_S)
@@ -289,6 +331,7 @@ class WaitingCommands:
     def give_up(self) -> "tuple[list[Waiter], list[Waiter]]":
         """Removes everything when leadership ends; returns the waiters of commands in the log, and
         of queued ones."""
+        self.queue_deferred()
         self._room.give(self._in_log_bytes + self._queue_bytes)
         in_log = [waiter for each in self._in_log.drop_all() for waiter in each.waiters]
         queued, self._waiters, self._queue, self._sizes = self._waiters, [], [], []

@@ -39,6 +39,10 @@ class PendingTable(Generic[T]):
             raise InvariantBrokenError(f"{position} waited while entry {index} was applied")
         return waiter
 
+    def peek(self, index: int) -> T | None:
+        """The waiter of the entry at `index`, which stays in the table."""
+        return next((waiter for at, waiter in self._waiting if at.index == index), None)
+
     def drop_all(self) -> list[T]:
         """Removes and returns all waiters; the outcome of their proposals is unknown."""
         waiters = [waiter for _, waiter in self._waiting]

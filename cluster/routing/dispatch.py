@@ -71,6 +71,7 @@ class Dispatcher(CallOwner):
         self.timeout_s = request_timeout_ms / 1000
         self.overtime = overtime = Overtime(partitions, forwarding.tell_working, self.timeout_s)
         forwarding.on_working = lambda partition: overtime.hear(partition, clock.monotonic())
+        forwarding.on_cause = lambda call, at: overtime.note_cause(call, at, clock.monotonic())
         self._request_turn = request_turn
         self.on_tick: list[Callable[[float], None]] = []
         self._hints: dict[int, NodeId] = dict.fromkeys(replicas, 0)
@@ -255,6 +256,17 @@ class Dispatcher(CallOwner):
 
     def hurry(self, call: Call) -> None:
         self._deadlines.set(call, min(call.deadline, self.clock.monotonic() + self.timeout_s))
+
+    def withdraw(self, call: Call) -> None:
+        """Has a Redis call refused if it is not proposed yet, or is a long read. Otherwise it gets
+        its usual answer."""
+        if call.finished or call.ambiguous or self._forwarding.withdraw(call):
+            return
+        local = self._partitions.get(call.partition)
+        if call.is_write and not call.in_progress:  # It waits for a session or a route.
+            call.finish(refusals.CLIENT_LEFT)
+        elif local is not None and local.abandon(call):
+            self._request_turn(call.partition)
 
     def stop_elsewhere(self, call: Call) -> None:
         self._forwarding.stop(call)

@@ -1,7 +1,7 @@
 """Forwards calls to the leader of their partition on another node, and returns the answers."""
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, cast
 
 from cluster.partition.transactions import TRANSACTION_CALLS, is_transaction_call
 from cluster.peers.network import MessageTooLargeError
@@ -37,12 +37,15 @@ from cluster.routing.routes import Routes
 from cluster.routing.transit import Transit
 from cluster.state.commands import REPLIES, Command
 from cluster.util.byte_budget import LARGE_BYTES
+from flo.wire.messages.redis import REDIS_READ, REDIS_TAKE, REDIS_WRITE
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
+    from cluster.partition.reads import Waiter
     from cluster.routing.calls import Call
     from cluster.routing.partitions import LocalPartition
 
+_WITHDRAWABLE: Final = frozenset((REDIS_READ, REDIS_TAKE, REDIS_WRITE))
 _WaitHere: TypeAlias = "Callable[[LocalPartition, Asked, WaitingWaiter], LeaderWait]"
 _NodeCall: TypeAlias = "Callable[[tuple[object, ...], Callable[[Result], None]], None]"
 
@@ -97,10 +100,14 @@ class Forwarding:
         self._next_id = 0
         self._waiting: dict[NodeId, dict[int, _Blocked]] = {}
         """Blocking calls of other nodes at this node's replicas, by their id on the link."""
+        self._withdrawable: dict[NodeId, dict[int, _Forwarded]] = {}
+        """The same for their Redis calls that do not block."""
         self.wait_here: _WaitHere
         """Creates a blocking call for another node; set by the dispatcher."""
         self.on_working: Callable[[int], None] | None = None
         """Called with a partition whose leader is at long work; set by the dispatcher."""
+        self.on_cause: Callable[[Call, int], None] | None = None
+        """The same with the call that is this work, and a position in it."""
         self.node_calls: dict[int, _NodeCall] = {}
         """By code, what this node runs itself for another one; see `cluster.backup.node_calls`."""
         self.losses: dict[NodeId, int] = {}
@@ -142,9 +149,20 @@ class Forwarding:
         call.relayed_to = relayed_to
         return True
 
-    def tell_working(self, partition: int) -> None:
+    def tell_working(self, partition: int, cause: "tuple[Waiter, int] | None") -> None:
+        causes: dict[NodeId, object] = {}
+        waiter: object = None if cause is None else cause[0]
+        if cause is not None and isinstance(waiter, _Forwarded) and not waiter.finished:
+            causes[waiter.node] = [waiter.call_id, cause[1]]
         for node in self.routes.tokens:
-            self._send(node, [FORWARD_REPLY, partition, 0, WORKING, 0])
+            self._send(node, [FORWARD_REPLY, partition, 0, WORKING, causes.get(node, 0)])
+
+    def withdraw(self, call: "Call") -> bool:
+        """Asks the node that has the call to refuse it; false if no other node has it."""
+        if call.forwarded_as not in self._out.get(call.forwarded_to, ()):
+            return False
+        self._send(call.forwarded_to, [FORWARD_STOP, call.partition, call.forwarded_as])
+        return True
 
     def calls_to(self, node: NodeId) -> int:
         """Unanswered calls that were forwarded to `node`, without blocking ones."""
@@ -176,6 +194,7 @@ class Forwarding:
         self.losses[node] = self.losses.get(node, 0) + 1
         self.routes.disconnected(node)
         self.transit.peer_lost(node)
+        self._withdrawable.pop(node, None)
         out = {**self._out.pop(node, {}), **self._out_waits.pop(node, {})}
         for call_id in sorted(out):
             out[call_id].on_unknown()
@@ -229,6 +248,8 @@ class Forwarding:
         waiter = _Forwarded(self, node, partition_id, fields[2])
         waiter.repeatable = is_query = mode in (READ, STALE)
         is_ordered = is_query or origin is None or self._arrivals.admit(origin, origin_id, node)
+        if code in _WITHDRAWABLE and mode in (READ, WRITE):
+            self._withdrawable.setdefault(node, {})[waiter.call_id] = waiter
         if partition is None or not (is_ordered or _may_be_overtaken(mode, code, args)):
             waiter.on_not_leader(0)
         elif mode in (WAIT, WAIT_AGAIN):
@@ -289,7 +310,12 @@ class Forwarding:
         if len(message) != 3 or type(message[2]) is not int:
             raise MalformedMessageError("the end of a waiting call of another shape")
         calls = self._waiting.get(node, {})
-        if message[2] not in calls:
+        waiter = self._withdrawable.get(node, {}).get(message[2])
+        if waiter is not None and message[0] == FORWARD_STOP:
+            partition = self._partitions.get(waiter.partition_id)
+            if partition is not None and partition.abandon(waiter):
+                self._request_turn(waiter.partition_id)
+        elif message[2] not in calls:
             self.transit.pass_end(node, message[2], message[0])
         elif message[0] == FORWARD_STOP:
             calls[message[2]].wait.stop()
@@ -307,6 +333,7 @@ class Forwarding:
                 self.routes.hear(node, content)
             elif kind == WORKING and type(message[1]) is int and self.on_working is not None:
                 self.on_working(message[1])
+                self._on_cause(node, content)
             return
         if kind == ARGUMENTS:
             waiting = self._out_waits.get(node, {}).get(call_id)
@@ -325,6 +352,12 @@ class Forwarding:
             call.on_not_leader(content)
         else:
             call.on_unknown()
+
+    def _on_cause(self, node: NodeId, cause: object) -> None:
+        if type(cause) is list and [type(each) for each in cause] == [int, int]:
+            call = self._out.get(node, {}).get(cause[0])
+            if call is not None and cause[1] >= 0 and self.on_cause is not None:
+                self.on_cause(call, cause[1])
 
     def _take(self, node: NodeId, call_id: int) -> "Call | None":
         calls = self._out.get(node)
@@ -353,6 +386,9 @@ class Forwarding:
         waiting = self._waiting.get(node)
         if waiting:
             waiting.pop(call_id, None)
+        withdrawable = self._withdrawable.get(node)
+        if withdrawable:
+            withdrawable.pop(call_id, None)
         try:
             if not self._send(node, [FORWARD_REPLY, partition_id, call_id, kind, content], nbytes):
                 # If too many large messages wait, the other node asks again a little later.

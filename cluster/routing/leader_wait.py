@@ -14,6 +14,7 @@ from cluster.partition.reads import Waiter
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.table import AFTER_WAITING, FAILS, FINDS, takes_turns, topics_of
 from cluster.state.commands import EMPTY
+from flo.wire.messages.redis import REDIS_TAKE
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -135,6 +136,11 @@ class LeaderWait(Waiter):
         if self._is_parked:
             self._partition.waiting.cancel(self)
             self.wait_over()
+        elif self._asked.code == REDIS_TAKE and self._asked.is_new:
+            # After long work, BLMOVE or XREADGROUP would take a job for a client that has left.
+            partition = self._partition
+            if partition.leads_long_work and partition.withdraw(self):
+                self._end((EMPTY,))
 
     def cancel(self) -> None:
         """Ends the call without an answer. This does not undo a command that ran."""

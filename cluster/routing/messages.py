@@ -6,11 +6,14 @@
     [RELAY, target node, a FORWARD message]                     from the origin to a relay
     [RELAYED, origin's token, origin's call id, a FORWARD message]  from there to the target
     [FORWARD_REPLY, 0, 0, ROUTES, [token, [node, ...]]]         see `routes.py`
-    [FORWARD_REPLY, partition, 0, WORKING, 0]                   see `overtime.py`
+    [FORWARD_REPLY, partition, 0, WORKING, cause]               see `overtime.py`
 
 A node's own calls have positive ids, and those that it relays have negative ones. ROUTES is a reply
 to no call, which releases up to 0.12.0 drop without a word. They never send it, and so they get
 neither RELAY nor RELAYED.
+
+The cause is 0, or [call id, position] for the node whose call is the long work. FORWARD_STOP of a
+Redis call that does not block withdraws it. Releases up to 0.17.0 ignore both.
 """
 
 from collections.abc import Callable

@@ -191,7 +191,7 @@ class Router:
         """Runs the request and calls `done` with its answer.
 
         Returns a call that may block for long, so that it can be cancelled when its client
-        disconnects.
+        disconnects. Any call of a Redis client may wait for long work.
         """
         request, door = type(ask.body), OWN if done is ignore else ask.asker.door
         try:
@@ -245,7 +245,7 @@ class Router:
             call = dispatcher.write(partition, code, args, ask.context, finished, wait_s=wait_s)
         else:
             call = dispatcher.read(partition, code, args, ask.context, finished, wait_s=wait_s)
-        return call if wait_ms else None
+        return call if wait_ms or door == RESP else None
 
     def _value_bytes_max(self, asker: "Asker") -> int:
         if asker.door == RESP and self.admission.large_redis.is_allowed():

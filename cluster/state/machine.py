@@ -219,7 +219,7 @@ class StateMachine:
         # Leaders' clocks differ, so all replicas keep the time from going back in the same way.
         context.begin_entry(txn, index, max(context.stamp_ms, stamp_ms))
         results: list[Result] = []
-        are_timers_due = True
+        are_timers_due, rests = True, context.rests
         for command in commands:
             code, session_id, sequence = command[0], command[1], command[2]
             if are_timers_due and code != self._before_timers:
@@ -229,6 +229,7 @@ class StateMachine:
             if freeze.is_on and result is None and not self._runs_frozen(command):
                 result = (FROZEN,)
             if result is None:
+                rests.command = len(results)
                 result = handlers[code](context, command)
                 if session_id and cast(int, result[0]) != EMPTY:
                     sessions.keep(session_id, sequence, result)

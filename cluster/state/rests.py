@@ -18,11 +18,14 @@ class Rests:
     """Work counts its steps here. Whoever runs it sets `rest`, which returns when the work may go
     on, or raises to end it; see `cluster/partition/slices.py`."""
 
-    __slots__ = ("left", "rest")
+    __slots__ = ("command", "left", "position", "rest")
 
     def __init__(self, rest: Callable[[], None] | None = None) -> None:
         self.left = STEPS
         self.rest = rest
+        self.command = self.position = 0
+        """Where the work is, for reports: the command of a log entry, and the Redis command of a
+        request."""
 
     def step(self, count: int = 1) -> None:
         self.left -= count

@@ -371,6 +371,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: live workers of different apps have a function with the same name"
           description: "Run `flo doctor`. To do: give one of the functions another name=, or its app another namespace; `flo worker ls` shows the workers."
+      - alert: FloPartitionHeldUp
+        expr: max by (job, code) (flo_findings{code="partition_held_up"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a Redis command, transaction or script has held up its partition for over a second, in the last 10 minutes"
+          description: "Run `flo doctor`. To do: split the command, transaction or script into smaller ones, or give its application a database in another partition."
       - alert: FloDistantNode
         expr: max by (job, code) (flo_findings{code="distant_node"}) > 0
         for: 5m

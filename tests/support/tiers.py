@@ -44,6 +44,7 @@ QUICK = {
     "unit/histories": "*",
     "unit/members": "*",
     "unit/node": """* -embedded -export_engine -export_runs -frozen_states -large_requests
+        -abandoned_commands
         -log_lines -run_edits -run_origins -run_places -snapshot_crashes -staging -work_per_pass""",
     "unit/peers": "*",
     "unit/raft": "*",

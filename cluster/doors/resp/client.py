@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
     from cluster.config.node import NodeConfig
     from cluster.doors.door import Link
+    from cluster.doors.resp.in_flight import Request
     from cluster.doors.resp.steps import NodeCommand
     from cluster.doors.runner import RequestRunner
     from cluster.gate.counts import Tally
@@ -160,6 +161,13 @@ class Client:
         self.library = {b"lib-name": b"", b"lib-ver": b""}
         self.is_leaving = False
         self.is_blocked = False
+        self.requests: list[Request] = []
+        """Those under way, except a blocking one."""
+        self.has_closed = False
+        self.has_given_up = False
+        """It has closed after waiting behind long work."""
+        self.last_address = ""
+        """Kept when it closes with requests under way."""
         self.burst = Burst(server.clock)
         self.wake = wake
         """Goes on with a command that waits for no partition."""

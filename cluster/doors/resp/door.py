@@ -10,16 +10,17 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.connection import Introduction, text_of
 from cluster.doors.door import Received, Replied, SerialDoor
-from cluster.doors.resp import blocking, pubsub, transactions
+from cluster.doors.resp import blocking, in_flight, pubsub, transactions
 from cluster.doors.resp.client import Client
 from cluster.doors.resp.errors import NO_AUTH, refused
+from cluster.doors.resp.in_flight import Request
 from cluster.doors.resp.reader import Fault, Reader, bytes_in
 from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError
 from cluster.doors.resp.table import find, why_not
 from cluster.gate.counts import NOT_TIMED, RESP
-from cluster.gate.refusals import UNREAD_FULL, malformed
+from cluster.gate.refusals import CLIENT_LEFT, UNREAD_FULL, malformed
 from cluster.primitives.redis.replies import CommandError, error
 from cluster.primitives.redis.table import PUBLIC
 from cluster.state.packing import pack
@@ -81,6 +82,8 @@ class RespDoor(SerialDoor):
         self._steps: Steps[bytes] | None = None
         self._asks: list[Ask] = []
         """The requests of its next step."""
+        self._only_ask: Ask | None = None
+        """That of its latest step, if it had just one. It comes again if it was put off."""
         self._outcomes: dict[int, Outcome] = {}
         self._sleeps = False
         """The command in steps waits for `Client.wake`."""
@@ -138,6 +141,9 @@ class RespDoor(SerialDoor):
     def begin_anew(self) -> None:
         if not self._reader.buffered_bytes:
             self._burst.begin()
+
+    def note_close(self, *, is_lost: bool, has_more: bool) -> None:
+        in_flight.note_close(self._client, is_lost=is_lost, has_more=has_more)
 
     def drop(self) -> None:
         self._is_dropped = self._client.is_leaving = True
@@ -231,7 +237,7 @@ class RespDoor(SerialDoor):
             return self._say(row.name, self._burst.refuse(cause), cause)
         if isinstance(served, bytes):
             return self._say(row.name, served)
-        self._steps, self._names = served, [row.name]
+        self._steps, self._names, self._batch = served, [row.name], [words]
         return self._step(None)
 
     def _publish(self, words: Words) -> bytes:
@@ -293,8 +299,9 @@ class RespDoor(SerialDoor):
             body = _new_tuple(RedisWrite, (namespace, home, flags, packed, ()))
         else:
             body = _new_tuple(RedisRead, (namespace, home, flags, packed))
-        received = Received(body, None, ASKER, self._end_batch)  # Keywords would take a dictionary.
+        received = Request(body, None, ASKER, self._end_batch)  # Keywords would take a dictionary.
         received.minds_room = True
+        received.attach(client, self._batch)
         items.append(received)
         return b""
 
@@ -339,6 +346,8 @@ class RespDoor(SerialDoor):
 
     def _accept(self, answer: object) -> Outcome:
         self.awaited -= 1
+        if not self.awaited:
+            self._client.requests.clear()
         if type(answer) is not RedisReplies:
             return cast(Refusal, answer)
         if self._writes:
@@ -351,16 +360,23 @@ class RespDoor(SerialDoor):
 
     def _send_step(self, items: list[Received | Replied]) -> bytes:
         asks, self._asks = self._asks, []
-        refusal = self._burst.standing_refusal()
+        client, kind, refusal = self._client, type(asks[0].body), self._burst.standing_refusal()
+        if client.has_given_up and (kind is RedisRead or asks[0] is self._only_ask):
+            refusal = CLIENT_LEFT
         if refusal is not None:
             return self._step([refusal for _ in asks])
-        kind = type(asks[0].body)
+        self._only_ask = asks[0] if len(asks) == 1 else None
         self.awaited, self._writes = len(asks), kind is RedisTake or kind is RedisWrite
-        if self._client.is_blocked:
+        if client.is_blocked:
             self._began = NOT_TIMED
         for place, ask in enumerate(asks):
             encode = self._end_step if len(asks) == 1 else partial(self._end_part, place)
-            items.append(Received(ask.body, ask.context, ASKER, encode, minds_room=True))
+            if client.is_blocked:
+                items.append(Received(ask.body, ask.context, ASKER, encode, minds_room=True))
+            else:
+                request = Request(ask.body, ask.context, ASKER, encode, minds_room=True)
+                request.attach(client, self._batch)
+                items.append(request)
         return b""
 
     def _end_step(self, answer: object) -> bytes:
@@ -395,7 +411,7 @@ class RespDoor(SerialDoor):
         except RefusedError as refusal:
             cause = cast(Refusal, refusal.args[0])
             reply = self._burst.refuse(cause)
-        self._steps = None
+        self._steps, self._only_ask, self._batch = None, None, []
         for at in range(1, len(self._names)):
             self._say(self._names[at], b"")  # `reply` has theirs too.
         return self._say(self._names[0], reply, cause)

@@ -8,9 +8,13 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from cluster.doors.resp.in_flight import Group, InFlight, Request
 from cluster.gate.ask import Ask
+from cluster.gate.refusals import CLIENT_LEFT
 from cluster.peers.packing import array_header
+from cluster.routing.calls import Call
 from flo.wire.messages.redis import ATOMIC, RedisRead, RedisReplies, RedisWrite
+from flo.wire.status import Ran, Refusal
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -31,24 +35,19 @@ _Kind: TypeAlias = tuple[bool, bytes, int, int]
 """Whether it writes, namespace, partition, flags."""
 
 
-class _Group:
-    __slots__ = ("asks", "callbacks", "commands")
-
-    def __init__(self) -> None:
-        self.asks: list[Ask] = []
-        self.callbacks: list[DoneCallback] = []
-        self.commands: list[bytes] = []
-
-
 class Pool:
     """Runs the requests of RESP doors. Implements `RequestRunner`."""
 
     def __init__(
-        self, router: RequestRunner, call_soon: Callable[[Callable[[], None]], object]
+        self,
+        router: RequestRunner,
+        call_soon: Callable[[Callable[[], None]], object],
+        in_flight: InFlight,
     ) -> None:
         self._router = router
         self._call_soon = call_soon
-        self._groups: dict[_Kind, _Group] = {}
+        self._in_flight = in_flight
+        self._groups: dict[_Kind, Group] = {}
 
     @property
     def admission(self) -> Admission:
@@ -58,20 +57,24 @@ class Pool:
         body: Any = ask.body  # A cast would be a call.
         writes = type(body) is RedisWrite
         if not (writes or type(body) is RedisRead) or ask.context is not None:
-            return self._router.run(ask, done)
+            if not isinstance(ask, Request):
+                return self._router.run(ask, done)
+            self._run_alone(ask, done)
+            return None
         flags: int = body[2]
         packed: bytes = body[3]
         if flags & ATOMIC or packed[0] != _ONE or len(packed) > JOINED_BYTES_MAX:
-            return self._router.run(ask, done)
+            self._run_alone(ask, done)
+            return None
         kind: _Kind = (writes, body[0], body[1], flags)
         group = self._groups.get(kind)
         if group is None:
             if not self._groups:
                 self._call_soon(self._send_all)
-            group = self._groups[kind] = _Group()
+            self._groups[kind] = Group(self._in_flight, ask, done)
+            return None
         group.asks.append(ask)
         group.callbacks.append(done)
-        group.commands.append(packed[1:])
         if len(group.asks) == JOINED_MAX:
             self._send(kind, self._groups.pop(kind))
         return None
@@ -81,17 +84,32 @@ class Pool:
         for kind, group in groups.items():
             self._send(kind, group)
 
-    def _send(self, kind: _Kind, group: _Group) -> None:
+    def _send(self, kind: _Kind, group: Group) -> None:
         if len(group.asks) == 1:
-            self._router.run(group.asks[0], group.callbacks[0])
+            self._start(group, group.asks[0])
             return
-        packed = array_header(len(group.commands)) + b"".join(group.commands)
-        fields = (kind[1], kind[2], kind[3], packed)
+        parts = [array_header(len(group.asks))]
+        for ask in group.asks:
+            single: Any = ask.body
+            packed: bytes = single[3]
+            parts.append(packed[1:])
+        fields = (kind[1], kind[2], kind[3], b"".join(parts))
         body = RedisWrite(*fields) if kind[0] else RedisRead(*fields)
-        self._router.run(Ask(body, None, group.asks[0].asker), partial(self._answer, group))
+        self._start(group, Ask(body, None, group.asks[0].asker))
 
-    def _answer(self, group: _Group, answer: Answer) -> None:
+    def _start(self, group: Group, ask: Ask) -> None:
+        call: object = self._router.run(ask, partial(self._answer, group))
+        if isinstance(call, Call) and not call.finished:
+            self._in_flight.add(group, call)
+
+    def _answer(self, group: Group, answer: Answer) -> None:
+        self._in_flight.remove(group)
+        if len(group.asks) == 1:
+            group.callbacks[0](answer)
+            return
         replies = answer.replies if isinstance(answer, RedisReplies) else None
+        if group.is_withdrawn and isinstance(answer, Refusal) and answer.ran == Ran.NO:
+            replies = ()  # The other clients still wait.
         for place, done in enumerate(group.callbacks):
             if replies is None:
                 done(answer)
@@ -102,4 +120,7 @@ class Pool:
                 self._call_soon(partial(self._run_alone, group.asks[place], done))
 
     def _run_alone(self, ask: Ask, done: DoneCallback) -> None:
-        self._router.run(ask, done)
+        if isinstance(ask, Request) and ask.is_abandoned:
+            done(CLIENT_LEFT)
+        else:
+            self._start(Group(self._in_flight, ask, done), ask)

@@ -7,7 +7,7 @@ follows the applied one, which has the time of the round, so they find what the 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from cluster.primitives.context import Context
 from cluster.primitives.redis import running
@@ -46,14 +46,17 @@ def apply_effects(context: Context, command: EffectsCommand) -> Result:
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
     db.write_in(context, value_bytes_max, packed)
     commands = running.decode(packed, db.limits.effects, db.rests) if packed else None
+    outcome: Any = unpack(result)
     if commands is not None:
+        # Long work ends its request, so it has the last reply.
+        db.rests.position = max(0, len(outcome[2]) - 1) if len(outcome) > 2 else 0
         context.effects_run += 1
         for number, words in enumerate(commands):
             db.step(2)
             db.draw = draw_of(place, number)
             running.run(db, words)
             context.redis_work += 1 + db.take_work()
-    return cast("Result", unpack(result))
+    return cast("Result", outcome)
 
 
 class Round:
@@ -72,6 +75,7 @@ class Round:
         self._partition_count = applied.posts.partition_count
         self._context = context = Context(self._partition, self._partition_count)
         context.rests.rest = self._watch.rest
+        self.rests = context.rests
         context.txn = Overlay(txn, context.rests)
         context.stamp_ms = max(stamp_ms, applied.stamp_ms)
         context.level = applied.level
@@ -140,6 +144,7 @@ class Round:
         most = db.limits.effects_bytes
         for words in commands:
             effects = len(calls.effects)
+            db.rests.position = len(replies)
             reply = running.run(db, words)
             if calls.nbytes + nbytes + len(reply) > most:
                 del calls.effects[effects:]

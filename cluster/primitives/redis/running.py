@@ -49,6 +49,7 @@ def run_pipeline(db: Database, commands: tuple[Words, ...]) -> Result:
             name, row = words[0], None
         if row is None or row.is_sub:
             row = _row_of(db, words)
+        db.rests.position = len(replies)
         reply = _run(db, row, words)
         replies.append(reply)
         work += 1 + db.take_work()

@@ -10,11 +10,12 @@ import shutil
 import subprocess
 import threading
 import time
-from contextlib import asynccontextmanager, suppress
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from redis.asyncio import Redis, RedisError
 
 from cluster.engine.host.inline import InlineEngine
 from cluster.findings import TABLE
@@ -84,6 +85,29 @@ async def test_distant_node(three: Watched, fault: pytest.MonkeyPatch) -> None:
     fault.setattr("cluster.monitor.distance.LASTING_S", 0.0)
     async with three.finding("distant_node", "node 1 is far from nodes 2 and 3"):
         fault.undo()
+
+
+async def test_partition_held_up(three: Watched, fault: pytest.MonkeyPatch) -> None:
+    """An endless loop runs for a second. tests/unit/node has the threshold."""
+    fault.setattr("cluster.doors.resp.in_flight.HOLD_UP_S", 0.0)
+    script = "while true do end"
+    async with aclosing(Redis(host="127.0.0.1", port=three.ports[1], client_name="cron")) as client:
+        sha = await client.script_load(script)
+
+        async def is_found() -> bool:
+            with suppress(RedisError):
+                await client.evalsha(sha, 0)
+            return bool(await three.findings("partition_held_up"))
+
+        await eventually("the script is named", is_found)
+    async with three.finding("partition_held_up", f"EVALSHA {sha} of Redis client 127.") as found:
+        assert (found["severity"], found["namespace"]) == ("advisory", "redis0")
+        assert found["client"].endswith(" (cron)")
+        status = three.running[1]._parts.describe.status(None, digest=False)
+        for name in (b"(cron)", sha.encode()):
+            assert name in status
+            assert name not in without_names(status)
+        fault.setattr("cluster.monitor.hold_ups.HELD_UP_MINUTES", 0)
 
 
 async def test_no_spare_voter(three: Watched) -> None:

@@ -2,6 +2,7 @@
 
 from cluster.config.node import Limits
 from cluster.doors.resp.client import Space
+from cluster.doors.resp.in_flight import InFlight
 from cluster.doors.resp.pool import JOINED_MAX, Pool
 from cluster.doors.resp.steps import request
 from cluster.gate.refusals import TOO_MANY_CALLS
@@ -13,7 +14,7 @@ from tests.unit.state.redis_bench import words_of
 def answers_to(cluster, *commands):
     """Each command begins with the number of its database."""
     node, answers = cluster.nodes[1], [[] for _ in commands]
-    pool = Pool(node.router, node.callbacks.append)
+    pool = Pool(node.router, node.callbacks.append, InFlight(node.dispatcher))
     for command, given in zip(commands, answers, strict=True):
         number, *words = words_of(command)
         space = Space(b"redis" + number, len(cluster.replicas))
