@@ -170,6 +170,7 @@ class NodeCore:
         self._parts.compaction.stop()
         self._parts.checkpointing.stop()
         self._parts.repairs.stop()
+        self._parts.comparisons.stop()
         self._parts.backups.stop()
         self._parts.election_log.flush()
         for executor in self._executors:
@@ -409,7 +410,7 @@ class NodeCore:
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.
                 self.router.secrets.wrap_retired()
         if not self._parts.lull.spares_tick:
-            self._advice.tell_broken(self._parts.groups, self._parts.is_replaceable)
+            self._advice.tell_broken(self._parts.groups, self._parts.repairs.has_peers)
         self._scrubbing.tick()
         self._chronicle.tick()
         self._addresses.tick()

@@ -15,6 +15,8 @@ from cluster.assembly.partition_factory import PartitionMaker
 from cluster.assembly.status import NodeDescription
 from cluster.backup.repairs import Repairs
 from cluster.backup.service import Backups
+from cluster.comparison.participant import Participant
+from cluster.comparison.service import Comparisons
 from cluster.control.devices import Flusher
 from cluster.control.keyring import Keyring
 from cluster.control.topology import CONTROL
@@ -124,14 +126,10 @@ class Assembly:
         self._route(self._serve(), keyring or Keyring())
         self.members.serve(self.router)
         self.backups = Backups(topology, data, devices, self)
-        self.repairs = Repairs(
-            topology,
-            self.partitions,
-            self.compaction,
-            self.backups.calls,
-            pulses=handler.pulses,
-            is_replaceable=self.is_replaceable,
-        )
+        calls, pulses = self.backups.calls, handler.pulses
+        self.repairs = Repairs(topology, self, calls, pulses, config.data_dir)
+        participant = Participant(self.groups, calls, self.repairs, devices)
+        self.comparisons = Comparisons(topology, self, calls, participant, pulses)
         self.reclaiming = Reclaiming(
             self.partitions,
             self.compaction,
@@ -434,7 +432,8 @@ class Assembly:
     @property
     def is_idle(self) -> bool:
         """True if no partition needs the next tick, and no call."""
-        return self._ticking.is_idle and not self.dispatcher.has_parked
+        has_work = self.dispatcher.has_parked or self.repairs.has_work
+        return self._ticking.is_idle and not has_work
 
     def tick(self) -> None:
         """Runs timers; call it every `TICK_S`, or `IDLE_TICK_S` while idle."""
@@ -452,6 +451,7 @@ class Assembly:
         self.dispatcher.tick()
         self.postman.tick()
         self.backups.tick()
+        self.comparisons.tick()
         self.leadership.tick(disk_is_stuck=self.turns.disk_is_stuck)
         self.clocks.tick()
         try:

@@ -333,7 +333,7 @@ class NodeData:
 
     def _is_replaceable(self, number: int) -> bool:
         document = self.directory.document or founding_document(self.directory.founding)
-        return self.directory.level >= CHECKPOINTS and document.can_spare_replica(number)
+        return self.directory.level >= CHECKPOINTS and len(document.plan[number].nodes) > 1
 
     def _open_replica(self, number: int) -> Replica:
         """Opens the existing state, or the snapshot if the state is missing, damaged, or older than

@@ -1,4 +1,4 @@
-"""Replaces a damaged state by a peer's snapshot, which it reads as a backup does.
+"""Replaces a damaged or differing state by a peer's snapshot, which it reads as a backup does.
 
 The replica keeps its id, votes and log, so to Raft it has only been stopped for a while. Its files
 stay until the snapshot is complete, synced and verified.
@@ -8,32 +8,39 @@ from __future__ import annotations
 
 import logging
 import re
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from cluster.backup.set_aside import mark, read_mark, set_aside, unmark
 from cluster.findings.partitions import AWAITS_COPY, awaits_copy
+from cluster.storage.files import SyncFailed
 from cluster.storage.snapshots import SnapshotInfo
-from cluster.upkeep.compaction import DAMAGED
+from cluster.upkeep.compaction import DAMAGED, REBUILDING
 from flo.wire.messages.backup import SnapshotRead, SnapshotTake
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
+    from pathlib import Path
 
     from cluster.backup.node_calls import NodeCalls
+    from cluster.backup.service import Parts
     from cluster.control.topology import Topology
     from cluster.partition.partition import Partition
     from cluster.raft.pulses import Pulses
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Outcome
     from cluster.storage.snapshots import Incoming
-    from cluster.upkeep.compaction import Compaction
 
 logger = logging.getLogger("flo.snapshot")
 
 _ANSWER_S: Final = 10.0
-_POLL_S: Final = 0.1
+_POLL_S: Final = 0.02
+_HAND_OVER_S: Final = 1.0
+_REFUSED_MAX_S: Final = 5.0
+_FORGET_S: Final = 3600.0
 _RETRY_S: Final = 1.0
 _BACKOFF_MAX_S: Final = 300.0
 _PIECES_IN_FLIGHT: Final = 8
@@ -41,8 +48,20 @@ _REFUSALS_MAX: Final = 3
 _BY_HAND: Final = re.compile(r"; remove this replica's state( to rebuild it)?")
 
 
+def without_advice(damage: str) -> str:
+    """For a replica that needs no operator."""
+    return _BY_HAND.sub("", damage)
+
+
+@dataclass(slots=True)
+class _Attempts:
+    next_at: float
+    copies: int = 0
+    refusals: int = 0
+
+
 class _Download:
-    """One attempt to get a snapshot that has the entry `least`."""
+    """One attempt to get a snapshot. If the source lags, this replica's log has the rest."""
 
     def __init__(self, partition: Partition, node: NodeId, calls: NodeCalls) -> None:
         self.partition = partition
@@ -51,6 +70,7 @@ class _Download:
         self.problem = ""
         self._calls = calls
         self._least = max(partition.group.commit_index, partition.group.applied_index, 1)
+        self._least = max(self._least, partition.group.base_index)
         self._in_flight = self._next = self._piece_bytes = self._refusals = 0
         self._ask_at = 0.0
 
@@ -71,8 +91,13 @@ class _Download:
             self.incoming.discard()
 
     def _offered(self, fields: tuple[Any, ...]) -> None:
-        _, index, term, size, digest = fields
-        if index >= self._least:
+        applied, index, term, size, digest = fields
+        number, needed = self.partition.partition_id, max(self.partition.group.base_index, 1)
+        self._least = min(self._least, applied)
+        if applied < needed:
+            self.problem = f"it ends with entry {applied}, and the log here begins after {needed}"
+        elif index >= self._least:
+            logger.info("partition %d: copying the state of node %d", number, self.node)
             info = SnapshotInfo(index, term, size, digest)
             self.incoming = self.partition.snapshots.receive(info)
 
@@ -117,40 +142,82 @@ class _Download:
                 self.problem = outcome.message
 
 
+@dataclass(slots=True)
+class _Rejected:
+    """A state that a comparison has rejected."""
+
+    partition: Partition
+    sources: tuple[NodeId, ...]
+    why: str
+    differs: bool
+    """Its rows may verify, so nothing but a mark would keep a restart from serving them."""
+    stops_at: float = 0.0
+    is_recorded: bool = False
+
+
 class Repairs:
     """Repairs one replica at a time. Call `tick` after that of `compaction`, which first tries the
-    node's own files. `is_replaceable` tells whether the plan has enough other replicas."""
+    node's own files."""
 
     def __init__(
-        self,
-        topology: Topology,
-        groups: Mapping[int, Partition],
-        compaction: Compaction,
-        calls: NodeCalls,
-        *,
-        pulses: Pulses,
-        is_replaceable: Callable[[int], bool],
+        self, topology: Topology, parts: Parts, calls: NodeCalls, pulses: Pulses, data_dir: Path
     ) -> None:
         self._topology = topology
-        self._groups = groups
-        self._compaction = compaction
+        self._groups = parts.groups
+        self._compaction = parts.compaction
+        self._request_turn = parts.request_turn
         self._calls = calls
         self._pulses = pulses
-        self._is_replaceable = is_replaceable
+        self._data_dir = data_dir
         self._download: _Download | None = None
-        self._attempts: dict[int, tuple[int, float]] = {}
-        """By partition: how many there were, and the earliest time of the next one."""
+        self._attempts: dict[int, _Attempts] = {}
+        self._rejected: dict[int, _Rejected] = {}
+        for number, partition in self._groups.items():
+            sources = read_mark(data_dir, number)
+            if sources is not None and self.has_peers(number):
+                why = "its rows differed from those of the majority before this start"
+                self._rejected[number] = _Rejected(partition, sources, why, True, is_recorded=True)
+                self._stop_rejected(number)
 
     @property
     def has_work(self) -> bool:
-        return self._download is not None
+        return self._download is not None or bool(self._rejected)
+
+    def has_peers(self, number: int) -> bool:
+        return bool(self._peers(number))
+
+    def progress_of(self, partition: Partition) -> str:
+        """Empty unless the replica is being repaired."""
+        download, number = self._download, partition.partition_id
+        if download is not None and download.partition is partition and download.incoming:
+            percent = 100 * download.incoming.received // max(download.incoming.info.size, 1)
+            return f"{percent} % copied from node {download.node}"
+        if number in self._rejected and self._rejected[number].partition is partition:
+            return self._rejected[number].why
+        why = partition.broken or ""
+        return why if awaits_copy(why) or why == REBUILDING or why.startswith(DAMAGED) else ""
+
+    def replace(
+        self, partition: Partition, sources: tuple[NodeId, ...], why: str, *, differs: bool
+    ) -> None:
+        """Sets a state aside, and replaces it by that of one of `sources`."""
+        number, group = partition.partition_id, partition.group
+        if partition.broken or number in self._rejected:
+            return
+        rejected = self._rejected[number] = _Rejected(partition, sources, why, differs)
+        if any(group.transfer_leadership(node) for node in sources):
+            rejected.stops_at = self._calls.now() + _HAND_OVER_S
+            self._request_turn(number)
+        self._stop_rejected(number)
 
     def tick(self) -> None:
+        for number in list(self._rejected):
+            self._stop_rejected(number)
         for number, partition in self._groups.items():
             why = partition.broken
-            if why is not None and why.startswith(DAMAGED) and self._is_replaceable(number):
+            if why is not None and why.startswith(DAMAGED) and self.has_peers(number):
                 logger.warning("partition %d: %s", number, AWAITS_COPY)
-                partition.broken = why = f"{AWAITS_COPY}. {_BY_HAND.sub('', why)}"
+                partition.broken = why = f"{AWAITS_COPY}. {without_advice(why)}"
             if awaits_copy(why) and self._download is None:
                 self._begin(number, partition)
         if self._download is not None:
@@ -161,22 +228,64 @@ class Repairs:
             self._download.cancel()
             self._download = None
 
+    def _stop_rejected(self, number: int) -> None:
+        """Stops the replica once another one leads; forgets it once it is replaced."""
+        rejected = self._rejected[number]
+        partition, group = rejected.partition, rejected.partition.group
+        if self._groups.get(number) is not partition:
+            del self._rejected[number]
+            unmark(self._data_dir, number)
+            return
+        if awaits_copy(partition.broken) or self._compaction.installs(number):
+            return
+        has_successor = bool(group.leader) and not group.is_leader
+        if has_successor or self._calls.now() >= rejected.stops_at:
+            logger.error("partition %d: this replica is replaced: %s", number, rejected.why)
+            if rejected.differs:
+                partition.store()
+            partition.retire(f"{AWAITS_COPY}. A comparison has found: {rejected.why}")
+            self._request_turn(number)
+            self._record(number)
+
+    def _record(self, number: int) -> bool:
+        """False while a rejected state is not set aside."""
+        rejected = self._rejected.get(number)
+        if rejected is not None and not rejected.is_recorded:
+            try:
+                set_aside(self._data_dir, number)
+                if rejected.differs:
+                    mark(self._data_dir, number, rejected.sources)
+            except (OSError, SyncFailed) as error:
+                logger.error("partition %d: cannot set its state aside yet: %s", number, error)
+                return False
+            rejected.is_recorded = True
+        return True
+
+    def _peers(self, number: int) -> list[NodeId]:
+        nodes = self._topology.configurations[number].nodes
+        return [node for node in nodes if node != self._topology.node_id]
+
     def _sources(self, number: int) -> list[NodeId]:
-        """The other voters that are alive, the leader first; none unless they have a majority."""
-        voters = self._topology.configurations[number].voters
-        alive = [each.node for each in voters if self._pulses.is_alive(each.node)]
-        leaders = [node for node in alive if number in self._pulses.peers[node].leads]
-        if not leaders or 2 * len(alive) <= len(voters):
-            return []
-        return leaders + [node for node in alive if node not in leaders]
+        """Those that are alive, the leader first. A state has only committed entries, so its
+        replica needs neither a leader nor a majority."""
+        nodes, rejected = self._peers(number), self._rejected.get(number)
+        if rejected is not None:  # Unless all that agreed have left the partition.
+            nodes = [node for node in nodes if node in rejected.sources] or nodes
+        alive = [node for node in nodes if self._pulses.is_alive(node)]
+        return sorted(alive, key=lambda node: number not in self._pulses.peers[node].leads)
 
     def _begin(self, number: int, partition: Partition) -> None:
-        count, not_before = self._attempts.get(number, (0, 0.0))
+        now, attempts = self._calls.now(), self._attempts.get(number)
+        if attempts is None or now > attempts.next_at + _FORGET_S:
+            attempts = self._attempts[number] = _Attempts(now)
         sources = self._sources(number)
-        if sources and self._calls.now() >= not_before and not self._compaction.receives(number):
-            node = sources[count % len(sources)]
-            logger.info("partition %d: copying the state of node %d", number, node)
+        if not sources or now < attempts.next_at or self._compaction.receives(number):
+            return
+        if self._record(number):
+            node = sources[(attempts.copies + attempts.refusals) % len(sources)]
             self._download = _Download(partition, node, self._calls)
+        else:
+            attempts.next_at = now + _REFUSED_MAX_S
 
     def _go_on(self, download: _Download) -> None:
         number, incoming = download.partition.partition_id, download.incoming
@@ -188,16 +297,21 @@ class Repairs:
                 *(number, download.node, download.problem),
             )
             download.cancel()
-            self._end(number)
+            self._end(download)
         elif incoming is None or incoming.received < incoming.info.size:
             download.go_on()
         else:
             self._compaction.snapshot_received(number, incoming)
-            self._end(number)
+            self._end(download)
 
-    def _end(self, number: int) -> None:
+    def _end(self, download: _Download) -> None:
         """Backs off also after a success: the disk may damage the new state too."""
-        count, _ = self._attempts.get(number, (0, 0.0))
-        pause_s = min(_RETRY_S * (1 << min(count, 16)), _BACKOFF_MAX_S)
-        self._attempts[number] = count + 1, self._calls.now() + pause_s
+        attempts = self._attempts[download.partition.partition_id]
+        if download.incoming is None:
+            pause_s = min(_POLL_S * (1 << min(attempts.refusals, 16)), _REFUSED_MAX_S)
+            attempts.refusals += 1
+        else:
+            pause_s = min(_RETRY_S * (1 << min(attempts.copies, 16)), _BACKOFF_MAX_S)
+            attempts.copies += 1
+        attempts.next_at = self._calls.now() + pause_s
         self._download = None

@@ -278,6 +278,9 @@ class Vitals(NamedTuple):
     """The free space that it lacks to compact a state."""
     frozen: tuple[int, ...] = ()
     """The frozen ones of the partitions that it leads."""
+    differing: tuple[int, ...] = ()
+    """Its partitions in which a comparison has left a difference."""
+    set_aside_bytes: int = 0
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""
@@ -295,6 +298,7 @@ class Vitals(NamedTuple):
             "distant": list(self.distant),
             "full_maps": list(self.full_maps),
             "frozen": list(self.frozen),
+            "differing": list(self.differing),
             "busy": [each._asdict() for each in self.busy],
             "stalled": [each._asdict() for each in self.stalled],
             "restarting": [each._asdict() for each in self.restarting],
@@ -356,7 +360,7 @@ def vitals_of(document: object) -> Vitals:
     """Reads `Vitals.document`. What a node of another release leaves out, adds, or tells in another
     form is passed over."""
     told = _fields(document, Vitals())
-    for name in ("missing", "behind", "uncopied", "distant", "frozen", "full_maps"):
+    for name in ("missing", "behind", "uncopied", "distant", "frozen", "differing", "full_maps"):
         told[name] = tuple(each for each in _items(told, name) if type(each) is int)
     told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
     told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))

@@ -7,7 +7,7 @@ from cluster.findings.nodes import CLOCKS_DIFFER_MS
 from cluster.findings.rows import RESTORE, Trouble, dropping, listed, span
 from cluster.util.failure import entry_in
 
-AWAITS_COPY = "its state is damaged; it gets a copy from the other replicas if they have a majority"
+AWAITS_COPY = "its state is damaged; it gets a copy from the other replicas"
 """Begins the reason of a replica that has stopped; the damage follows."""
 
 
@@ -102,7 +102,7 @@ def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
     if awaits_copy(reason) and has_majority:
         return f"keep all other nodes running, and check the disk of node {node}"
     if awaits_copy(reason) and entry is None:
-        return f"restart these nodes; if that does not help, {_way_out(1)}"
+        return f"start all nodes; if no replica is intact, {_way_out(1)}"
     in_log = f"the log of node {node} names the file, and the commands that help"
     is_damage = reason.startswith("CorruptState:")
     if entry is None or (is_damage and has_majority):

@@ -16,6 +16,7 @@ from cluster.findings.access import (
 )
 from cluster.findings.backups import UNFREEZE, frozen, late
 from cluster.findings.cluster_view import Known, Partition
+from cluster.findings.comparison import VERIFY, differing, set_aside
 from cluster.findings.disks import filling, full, no_boot_id, no_room_to_compact, slow_syncs
 from cluster.findings.functions import (
     DEPLOY_OR_CANCEL,
@@ -125,6 +126,14 @@ TABLE: tuple[Row, ...] = (
         outgrown,
         "restart the node, if possible with a higher limit on its address space",
         pages=True,
+    ),
+    Row(
+        "replicas_differ",
+        "warning",
+        "a comparison found replicas that differ or are damaged, and could replace none",
+        differing,
+        VERIFY,
+        is_lasting=True,
     ),
     Row(
         "not_accepted",
@@ -404,6 +413,14 @@ TABLE: tuple[Row, ...] = (
         "a node lacks the free space to give the space of deleted data back",
         no_room_to_compact,
         "free space for two copies of the partition's data",
+    ),
+    Row(
+        "state_set_aside",
+        "advisory",
+        "a node keeps a state that was replaced, since it differed from the other replicas",
+        set_aside,
+        "check the node's disk and memory, then delete `state/set-aside-*.mdb` in its directory",
+        is_lasting=True,
     ),
     Row(
         "key_file_comment",

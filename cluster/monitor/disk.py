@@ -7,6 +7,7 @@ from math import ceil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from cluster.backup.set_aside import set_aside_bytes
 from cluster.findings.disks import SLOW_SYNC_S
 from cluster.gate.counts import BOUNDS_S
 from cluster.storage.files import free_bytes
@@ -77,6 +78,7 @@ class DiskWatch:
         if now < self._next_look:
             return vitals
         self._next_look = now + EVERY_S
+        vitals = vitals._replace(set_aside_bytes=set_aside_bytes(self._folder))
         free = free_bytes(self._folder)
         if free is not None:
             self._free.append((now, free))

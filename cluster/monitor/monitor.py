@@ -89,6 +89,8 @@ class Monitor:
         partitions = self._parts.partitions
         frozen = [each for each in sorted(self._led()) if partitions[each].replica.refuses_writes]
         vitals = vitals._replace(frozen=tuple(frozen))
+        unresolved = self._sources.parts.comparisons.participant.unresolved
+        vitals = vitals._replace(differing=tuple(sorted(unresolved)))
         return with_control(self._sources, with_last_cut(self._sources, vitals))
 
     def tick(self, late_s: float) -> None:

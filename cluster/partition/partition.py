@@ -519,6 +519,7 @@ class Partition:
         self.transfer.close()
         self.applying.drop()
         self.replica.thaw()  # Another thread may close its store next.
+        self.replica.unpin()
         self._reads.refuse_all()
         self._give_up_all()
 

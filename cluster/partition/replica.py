@@ -159,6 +159,10 @@ class Replica:
         self._frozen: Iterator[str] | None = None
         self._freeze_at = 0
         self._freezing = ExitStack()
+        self.pinned: tuple[Overlay, ReadTransaction] | None = None
+        """A copy of the unstored changes, and the stored state below them."""
+        self._pin_at = 0
+        self._pinning = ExitStack()
 
     @property
     def applied_index(self) -> int:
@@ -280,7 +284,7 @@ class Replica:
                 results.append(machine.apply(self._changes, index, self._payload(entry)))
                 if machine.unfinished_bytes >= _UNFINISHED_BYTES_MAX:
                     self._finish()
-                if index in (last_index, self._freeze_at):
+                if index in (last_index, self._freeze_at, self._pin_at):
                     break
                 if not has_time() or self._is_much_unstored():
                     break
@@ -291,6 +295,8 @@ class Replica:
             self._freezing.enter_context(self._store.read())
             self._freezing.enter_context(self.progress.sequential())
             self._frozen = _digest_steps(self._changes.copy())
+        if machine.applied_index == self._pin_at:
+            self.pin()
         self._usable = True
         return results
 
@@ -325,6 +331,21 @@ class Replica:
     def thaw(self) -> None:
         self._freeze_at, self._frozen = 0, None
         self._freezing.close()
+
+    def pin(self) -> None:
+        """Keeps the applied state as `pinned`, until `unpin`. The store reuses no pages
+        meanwhile."""
+        self.unpin()
+        self._finish()
+        self.pinned = self._changes.copy(), self._pinning.enter_context(self._store.read())
+
+    def pin_at(self, index: int) -> None:
+        """Calls `pin` once this entry is applied."""
+        self._pin_at = index
+
+    def unpin(self) -> None:
+        self._pin_at, self.pinned = 0, None
+        self._pinning.close()
 
     def store(self) -> None:
         """Writes the applied changes to the store, in one transaction.
@@ -380,6 +401,7 @@ class Replica:
         """Closes the replica without writing anything more."""
         self._usable = False
         self.thaw()
+        self.unpin()
         self._reading.close()
 
     def view(self, *, whole: bool = True) -> _Viewing:

@@ -317,6 +317,11 @@ class RaftGroup:
         return min(self._core.commit_index, self._log.durable_index)
 
     @property
+    def base_index(self) -> int:
+        """The log has the entries after this one."""
+        return self._log.base_index
+
+    @property
     def last_index(self) -> int:
         return self._log.last_index
 

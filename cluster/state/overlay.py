@@ -159,7 +159,7 @@ class Overlay(WriteTransaction):
         """Approximate memory taken by the changes."""
         self._tables: list[_Changes | None] = [None] * len(_TABLES)
 
-    def copy(self, rests: Rests = NO_RESTS) -> ReadTransaction:
+    def copy(self, rests: Rests = NO_RESTS) -> Overlay:
         """The same content, which later changes of this one do not reach."""
         copy = Overlay(self._below, rests)
         for number, changes in enumerate(self._tables):

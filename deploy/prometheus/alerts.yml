@@ -65,6 +65,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a state has outgrown its memory map"
           description: "Run `flo doctor`. To do: restart the node, if possible with a higher limit on its address space."
+      - alert: FloReplicasDiffer
+        expr: max by (job, code) (flo_findings{code="replicas_differ"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a comparison found replicas that differ or are damaged, and could replace none"
+          description: "Run `flo doctor`. To do: start all nodes with the same release, and run `flo cluster verify`."
       - alert: FloNotAccepted
         expr: max by (job, code) (flo_findings{code="not_accepted"}) > 0
         for: 5m
@@ -398,6 +407,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node lacks the free space to give the space of deleted data back"
           description: "Run `flo doctor`. To do: free space for two copies of the partition's data."
+      - alert: FloStateSetAside
+        expr: max by (job, code) (flo_findings{code="state_set_aside"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node keeps a state that was replaced, since it differed from the other replicas"
+          description: "Run `flo doctor`. To do: check the node's disk and memory, then delete `state/set-aside-*.mdb` in its directory."
       - alert: FloKeyFileComment
         expr: max by (job, code) (flo_findings{code="key_file_comment"}) > 0
         for: 5m

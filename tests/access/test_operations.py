@@ -51,7 +51,7 @@ NEEDS = {
     "write everywhere": "engine.take",
     "admin everywhere": """cluster.import key.create key.remove key.require key.list audit.read
         backup.plan backup.cut backup.digest backup.take backup.snapshot backup.log backup.note
-        cluster.change cluster.members cluster.compact cluster.freeze""",
+        cluster.change cluster.members cluster.compact cluster.freeze cluster.verify""",
 }
 """From the least to the most. A new operation is entered here."""
 NEED_OF = {name: need for need, names in NEEDS.items() for name in names.split()}

@@ -6,6 +6,7 @@ import shutil
 
 import pytest
 
+from cluster.control.topology import CONTROL
 from cluster.findings.partitions import awaits_copy
 from cluster.state.checksum import unseal
 from cluster.state.store import Table
@@ -42,15 +43,14 @@ async def nodes(tmp_path, caplog):
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, COUNT)
         await all_level(nodes)
-        data = nodes.running[3]._data
-        await until(lambda: data.wal.group(0).base_index)
+        await until(lambda: all(e.partitions[0].group.base_index for e in nodes.running.values()))
         yield nodes
 
 
-async def damage(nodes, how):
-    await nodes.stop(3)
-    shutil.rmtree(nodes.data_dir(3) / "snapshots" / "0000")
-    folder = nodes.data_dir(3) / "state" / "0000"
+async def damage(nodes, how, node=3):
+    await nodes.stop(node)
+    shutil.rmtree(nodes.data_dir(node) / "snapshots" / "0000")
+    folder = nodes.data_dir(node) / "state" / "0000"
     how(folder)
     return folder
 
@@ -82,18 +82,14 @@ async def test_one_kill_during_the_start_costs_no_copy(nodes, tmp_path):
     assert nodes.running[3].partitions[0].broken is None
 
 
-async def test_without_a_majority_of_the_others_its_files_stay(nodes, caplog):
+async def test_its_files_stay_until_one_intact_replica_answers(nodes, caplog):
     folder = await damage(nodes, cut)
     before = files_of(folder)
-    await nodes.stop(2)
+    await nodes.stop(1, 2)
     await nodes.start(3)
     partitions = nodes.running[3].partitions
-    await until(lambda: awaits_copy(partitions[0].broken) and partitions[1].group.leader)
-    await until(lambda: not nodes.running[1].partitions[0].group.is_leader)
+    await until(lambda: awaits_copy(partitions[0].broken))
     assert "the file ends after 20000" in partitions[0].broken
-    reports = nodes.running[1]._reports
-    await until(lambda: reports.has_running_replica(3, 1))
-    assert not reports.has_running_replica(3, 0)
     assert "copying the state" not in caplog.text
     after = files_of(folder)
     assert [name for name in before if before[name] != after[name] and "data" in str(name)] == []
@@ -108,8 +104,57 @@ async def test_damage_is_repaired_while_the_node_runs_and_again(nodes, caplog):
         partition.look(lambda _: unseal(Table.KV, b"key", b"damaged"))
         assert partition.broken
         parts = nodes.running[3]._parts
-        nodes.running[3]._advice.tell_broken(parts.groups, parts.is_replaceable)
+        nodes.running[3]._advice.tell_broken(parts.groups, parts.repairs.has_peers)
         assert "  mv " not in caplog.text
         await write(nodes, 50, tag="meanwhile")
         await is_repaired(nodes)
     await check_written(nodes, COUNT)
+
+
+async def test_one_intact_replica_repairs_two(nodes):
+    await damage(nodes, cut, 2)
+    await damage(nodes, cut, 3)
+    await nodes.start(2, 3)
+    await is_repaired(nodes)
+    await check_written(nodes, COUNT)
+
+
+async def test_the_intact_replica_lags_and_the_damaged_one_has_the_newest_entries(nodes):
+    await nodes.stop(2)
+    await write(nodes, 12, tag="late", keys=12)
+    await all_level(nodes)
+    await damage(nodes, cut)
+    await nodes.stop(1)
+    await nodes.start(2, 3)
+    await is_repaired(nodes)
+    await check_written(nodes, 12, tag="late", keys=12)
+
+
+@pytest.mark.nightly
+async def test_a_replica_that_lags_beyond_the_log_is_no_source(nodes, caplog):
+    await nodes.stop(2)
+    group = nodes.running[3].partitions[0].group
+    missed = group.last_index + 1
+    while group.base_index <= missed:
+        await write(nodes, 300, tag="late")
+    await damage(nodes, cut)
+    await nodes.stop(1)
+    await nodes.start(2, 3)
+    await until(lambda: "the log here begins after" in caplog.text)
+    reports = nodes.running[2]._reports
+    await until(lambda: reports.has_running_replica(3, 1))
+    assert not reports.has_running_replica(3, 0)
+    await nodes.start(1)
+    await is_repaired(nodes)
+    await check_written(nodes, 300, tag="late")
+
+
+async def test_the_control_partition_gets_a_copy_if_state_and_snapshot_are_lost(nodes, caplog):
+    while not nodes.running[3]._parts.groups[CONTROL].group.base_index:
+        await write(nodes, 300)
+    await nodes.stop(3)
+    for folder in ("state", "snapshots"):
+        shutil.rmtree(nodes.data_dir(3) / folder / str(CONTROL))
+    await nodes.start(3)
+    await until(lambda: nodes.running[3]._parts.groups[CONTROL].serves)
+    assert f"partition {CONTROL}: installing the copy" in caplog.text

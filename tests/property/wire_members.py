@@ -3,6 +3,7 @@
 from hypothesis import strategies as st
 
 from flo.wire.messages import member as members
+from flo.wire.messages.comparison import ReplicasCompare
 
 _ZONE = st.tuples(st.integers(1, members.NODE_ID_MAX), st.binary(max_size=64))
 _OWN = {
@@ -15,6 +16,7 @@ _OWN = {
     ),
     members.ClusterFreeze: (st.booleans(), st.integers(0, 2**63 - 1)),
     members.MembersRead: (),
+    ReplicasCompare: (st.integers(0, 65_535), st.integers(0, 65_535), st.integers(0, 2**64 - 1)),
     members.NodeCompact: (st.integers(1, members.NODE_ID_MAX), st.booleans()),
 }
 

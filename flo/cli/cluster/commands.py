@@ -12,6 +12,7 @@ from flo.cli.cluster.calls import NODE_TIMEOUT_MS as NODE_TIMEOUT_MS
 from flo.cli.cluster.compact import compact
 from flo.cli.cluster.freeze import freeze, unfreeze
 from flo.cli.cluster.overview import Object, Partition, Replica, Views
+from flo.cli.cluster.verify import verify
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.groups import Group
@@ -49,7 +50,7 @@ def cluster_group() -> None:
     """
 
 
-for _command in (*cluster_changes.COMMANDS, compact, freeze, unfreeze):
+for _command in (*cluster_changes.COMMANDS, compact, freeze, unfreeze, verify):
     cluster_group.add_command(_command)
 
 

@@ -8,6 +8,7 @@ from flo.wire.codec.op import Op, Traits
 from flo.wire.codec.packed import node_row
 from flo.wire.limits import U32_MAX
 from flo.wire.messages import member as members
+from flo.wire.messages.comparison import ReplicaResult, ReplicasCompare, ReplicasCompared
 from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Pair, Record
 
 _ZONE = Pair(Int(1, members.NODE_ID_MAX), Blob(0, 4 * members.ZONE_LENGTH_MAX))
@@ -24,6 +25,10 @@ _CHANGED = Answer(members.MembersChanged, steps=_STEPS)
 _STATE = Answer(members.MembersState, nodes=Many(Answer(members.MemberRow), U32_MAX), moving=_STEPS)
 COMPACT: Final = Record(members.NodeCompact, Int(1, members.NODE_ID_MAX), Bool())
 _FREEZE = Record(members.ClusterFreeze, Bool(), Int(0, 2**63 - 1))
+COMPARE: Final = Record(
+    ReplicasCompare, Int(0, 2**16 - 1), Int(0, members.NODE_ID_MAX), Int(0, 2**64 - 1)
+)
+_COMPARED = Answer(ReplicasCompared, replicas=Many(Answer(ReplicaResult), U32_MAX))
 _READ, _WRITE = Traits("read", "none", True), Traits("write", "none", True)
 
 ROWS: Final[tuple[Op, ...]] = (
@@ -31,4 +36,5 @@ ROWS: Final[tuple[Op, ...]] = (
     node_row(0xF0B1, "cluster.members", _READ, Record(members.MembersRead), _STATE),
     node_row(0xF0B2, "cluster.compact", _READ, COMPACT, Answer(members.NodeSpace)),
     node_row(0xF0B3, "cluster.freeze", _WRITE, _FREEZE, Answer(members.FreezeState)),
+    node_row(0xF0B4, "cluster.verify", _READ, COMPARE, _COMPARED),
 )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, TypeAlias
 
+from flo.wire.messages.comparison import ReplicasCompare, ReplicasCompared
+
 REMOVE: Final = 1
 SET: Final = 2
 DRAIN: Final = 3
@@ -129,8 +131,8 @@ class FreezeState(NamedTuple):
     """Why one has not answered; empty if all have."""
 
 
-MemberBody: TypeAlias = MembersChange | MembersRead | NodeCompact | ClusterFreeze
-MemberResult: TypeAlias = MembersChanged | MembersState | NodeSpace | FreezeState
+MemberBody: TypeAlias = MembersChange | MembersRead | NodeCompact | ClusterFreeze | ReplicasCompare
+MemberResult: TypeAlias = MembersChanged | MembersState | NodeSpace | FreezeState | ReplicasCompared
 
 
 def zone_problem(zone: str) -> str | None:

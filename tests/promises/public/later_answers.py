@@ -182,7 +182,7 @@ def _administration(run):
     run("cluster drain", "3", "--dry-run")
     run("cluster rebalance", "--dry-run")
     run("cluster remove", "3", "--dry-run", case="too few nodes")
-    for verb in ("freeze", "unfreeze", "compact"):
+    for verb in ("freeze", "unfreeze", "compact", "verify"):
         if run.has(f"cluster {verb}"):
             run(f"cluster {verb}")
     run("cluster wait")

@@ -255,9 +255,9 @@ WORKFLOWS = range(0x340, 0x34B)
 """These need an engine, which `test_workflows` plays."""
 BACKUPS = range(0xF0A0, 0xF0A7)
 """These depend on each other, and are tested in `tests/backup`."""
-COMPACT = 0xF0B2
+COMPACT, VERIFY = 0xF0B2, 0xF0B4
 """It needs states on disk, which `tests/integration/monitor/test_compaction.py` has."""
-SERVED = {*BODIES, *WORKFLOWS, *BACKUPS, COMPACT}
+SERVED = {*BODIES, *WORKFLOWS, *BACKUPS, COMPACT, VERIFY}
 
 
 @pytest.fixture

@@ -33,6 +33,7 @@ def test_a_row_is_complete(row: tuple[int, Op]) -> None:
         "cluster.members",
         "cluster.compact",
         "cluster.freeze",
+        "cluster.verify",
     )
     assert (op.kind == "node" or is_of_cluster) == (op.routing == "none")
     assert op.idempotent or op.kind == "write"

@@ -1,6 +1,7 @@
 """What `own_members.jsonl` says in our own types."""
 
 from flo.wire.messages import member as members
+from flo.wire.messages.comparison import ReplicaResult, ReplicasCompare, ReplicasCompared
 
 _STEP = members.PlanStep(7, (1, 2, 3), (), (1, 2, 4), (5,))
 _NODE = members.MemberRow(3, "leaving", "a:9000", True, 14)
@@ -16,4 +17,8 @@ EXAMPLES = {
     ),
     "cluster.compact": (members.NodeCompact(2, True), members.NodeSpace(900, 300, 1, b"why")),
     "cluster.freeze": (members.ClusterFreeze(True, 3), members.FreezeState(3, (1, 7), "why")),
+    "cluster.verify": (
+        ReplicasCompare(1, 2, 3),
+        ReplicasCompared(b"finished", b"", 2, 3, 40, 900, (ReplicaResult(2, b"damaged", b"why"),)),
+    ),
 }

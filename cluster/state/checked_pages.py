@@ -1,0 +1,22 @@
+"""A stored state that can be read in order even if its pages are damaged."""
+
+from collections.abc import Iterator
+
+from cluster.state.store import ReadTransaction, StoredRows, Table
+
+
+class CheckedPages(ReadTransaction):
+    """Scans check each page before a lookup of their rows lets LMDB read it."""
+
+    def __init__(self, stored: ReadTransaction, pages: StoredRows) -> None:
+        self._stored = stored
+        self._pages = pages
+
+    def get(self, table: Table, key: bytes) -> bytes | None:
+        return self._stored.get(table, key)
+
+    def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return self._pages.scan(table, start)
+
+    def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return self._stored.scan_back(table, start)
