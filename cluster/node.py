@@ -230,6 +230,7 @@ class NodeCore:
             )
         except InvariantBrokenError as error:
             raise StartError(f"the data in {config.data_dir} cannot be used: {error}") from error
+        self._parts.keep_reserve()
         self._network.on_part = self._parts.dispatcher.note_transfer
         self._follow_members(topology, handler)
         self._watch(topology, handler)

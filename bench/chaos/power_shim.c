@@ -20,7 +20,8 @@
  *
  * Not modelled, and aborted on when met below POWER_ROOT: O_SYNC and O_DSYNC, pwritev, shared
  * writable mappings (but LMDB's lock file and SQLite's -shm, which are no data), truncate,
- * link, fallocate, copy_file_range. Not seen at all: descriptors duplicated with dup, stdio, io_uring.
+ * link, fallocate (but for holes), copy_file_range.
+ * Not seen at all: descriptors duplicated with dup, stdio, io_uring.
  *
  * A block (4 KiB) is kept once between two syncs of its file: of several writes to it only what was
  * there before the first can come back; with POWER_EVERY in the environment it is kept each time, so
@@ -547,7 +548,15 @@ static int refuse_path(const char *path, const char *what) {
     return 0;
 }
 
+/* A hole is modelled as a write of zero bytes that needs no space. */
 int fallocate(int fd, int mode, off_t offset, off_t length) {
+    if (inode_of(fd) && mode == (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE)) {
+        pthread_mutex_lock(&lock);
+        before_write(fd, offset, length);
+        int result = syscall(SYS_fallocate, fd, mode, offset, length);
+        pthread_mutex_unlock(&lock);
+        return result;
+    }
     return refuse(fd, "fallocate") ? -1 : syscall(SYS_fallocate, fd, mode, offset, length);
 }
 

@@ -26,6 +26,7 @@ from cluster.levels import ACCESS, CHECKPOINTS, LARGE_REDIS, LEVELS
 from cluster.membership.leadership import Leadership
 from cluster.partition.alarm import Alarm
 from cluster.partition.postman import Postman
+from cluster.partition.space_admission import DiskBudget
 from cluster.partition.storing import Storing
 from cluster.partition.ticking import Ticking
 from cluster.partition.turn import Turns
@@ -47,6 +48,7 @@ from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import INSTALLING, Compaction
 from cluster.upkeep.lull import Lull
 from cluster.upkeep.reclaiming import Reclaiming
+from cluster.upkeep.reserve import Reserve
 from cluster.util.clock import Pauses
 from flo._version import full_version
 from flo.wire.status import Ran, Reason, Refusal
@@ -180,9 +182,12 @@ class Assembly:
             self.request_turn,
             timing=self.timing,
         )
+        self.leadership.full = self.disk_budget.full
 
     def _assemble_upkeep(self) -> None:
         config, data, devices, clock = self._config, self._data, self._devices, self._clock
+        self.disk_budget = DiskBudget()
+        self.reserve: Reserve | None = None
         self.checkpointing = Checkpointing(
             self.groups,
             data.checkpoints_of,
@@ -319,6 +324,7 @@ class Assembly:
         partition.replica.on_part = self._handler.pulses.expect_pauses
         if number != CONTROL:
             self.partitions[number] = partition
+            partition.space.budget = self.disk_budget
         return partition
 
     def want_control(self) -> Refusal | None:
@@ -423,6 +429,17 @@ class Assembly:
 
     # --- running ---
 
+    def keep_reserve(self) -> None:
+        """Begins to watch the free space; simulations have no disk to measure."""
+        reports, wal = self._handler.reports, self._data.wal
+        self.reserve = Reserve(self._config, self, wal, reports, clock=self._clock)
+        self.reserve.look()
+
+    @property
+    def waiting_bytes(self) -> int:
+        """Of the commands that leaders here have admitted, and not yet applied."""
+        return self._maker.commands_room.taken + self._maker.commands_room.large_taken
+
     def request_turn(self, partition: int) -> None:
         """Notes that a partition has work; a turn runs before the event loop polls again."""
         found = self.groups.get(partition)
@@ -466,6 +483,8 @@ class Assembly:
                 self.checkpointing.tick()
                 self.compaction.tick()
                 self.repairs.tick()
+            if self.reserve is not None:
+                self.reserve.tick(is_idle=self.lull.spares_tick)
         except Exception as error:
             # After a failed sync or a bug, the content of the store is uncertain.
             self._on_failure(error)

@@ -38,7 +38,7 @@ from cluster.partition.store_pace import Rest, StorePace
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.storage.checkpoint_file import has_checkpoint
-from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path
+from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path, volume_bytes
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.missing_store import MissingStore
 from cluster.storage.sealed_files import DataDirectoryError
@@ -56,6 +56,7 @@ from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import segment_sequence
 from cluster.upkeep.compaction import restore_point
 from cluster.upkeep.damage import state_folder
+from cluster.upkeep.watermarks import fitted
 from cluster.util.address_space import growth_bytes
 from cluster.util.clock import SystemClock
 from flo._util.system import read_boot_id
@@ -253,9 +254,9 @@ class NodeData:
             )
         self._storage = DiskStorage(str(folder))
         groups_max = max(config.wal.groups_max, self._partition_count + 1)
-        return Wal.open(
-            self._storage, replace(config.wal, groups_max=groups_max), where=str(folder)
-        )
+        share = volume_bytes(folder) // config.member_count
+        sizes = fitted(replace(config.wal, groups_max=groups_max), share)
+        return Wal.open(self._storage, sizes, where=str(folder))
 
     def state_bytes(self) -> int:
         """Size of the live data of all partitions."""

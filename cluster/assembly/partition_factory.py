@@ -45,7 +45,7 @@ class PartitionMaker:
         self._group_config = group_config
         self._transfer_config = transfer_config
         self._transaction_budget = Budget()
-        self._commands_room = Room(limits.calls_bytes_max)
+        self.commands_room = Room(limits.calls_bytes_max)
         self.election_log = ElectionLog(devices.clock)
 
     def make(self, number: int) -> Partition:
@@ -83,7 +83,7 @@ class PartitionMaker:
             limits=self._limits,
             has_room=devices.network.has_room,
             transfer_config=self._transfer_config,
-            room=self._commands_room,
+            room=self.commands_room,
             transaction_budget=self._transaction_budget,
         )
         if damage is not None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.backup.node_calls import refused
+from cluster.backup.streamed import StreamedSnapshots
 from cluster.storage.wal_errors import WalDamaged, WalFailed
 from flo.wire.crc import crc32
 from flo.wire.messages.backup import RECORD_HEAD
@@ -40,6 +41,7 @@ class Copies:
         self._wal = wal
         self._compaction = compaction
         self._clock = clock
+        self._streamed = StreamedSnapshots(wal, clock)
         self._open: dict[tuple[int, bytes], tuple[Source, float]] = {}
         """By partition and digest, with the time of the last read; the oldest first."""
 
@@ -68,11 +70,21 @@ class Copies:
             raise OSError("the state has outgrown its memory map: restart that node")
         if is_wanted and partition.disk_full:
             raise OSError("the disk is full: free space there")
-        if is_wanted and not self._compaction.want_snapshot(asked.partition, asked.least):
+        if is_wanted and self._must_stream(partition):
+            self._compaction.retention.note_backup(asked.partition, asked.least)
+            latest = self._streamed.take(partition, asked.least)
+        elif is_wanted and not self._compaction.want_snapshot(asked.partition, asked.least):
             raise OSError("its snapshot cannot be written; the node's log tells why")
         return (0, applied, 0, 0, 0, b"") if latest is None else (0, applied, *latest)
 
+    def _must_stream(self, partition: Partition) -> bool:
+        fits = self._compaction.disk_limits.fits_snapshot(partition, is_urgent=False)
+        return not fits or self._streamed.prepares(partition.partition_id)
+
     def snapshot(self, partition: Partition, asked: SnapshotRead) -> Result:
+        piece = self._streamed.read(asked.partition, asked.digest, asked.offset, _PIECE_BYTES)
+        if piece is not None:
+            return 0, piece
         key = (asked.partition, asked.digest)
         source = self._open.pop(key)[0] if key in self._open else _opened(partition, asked.digest)
         if source is None:
@@ -108,12 +120,14 @@ class Copies:
         return 0, b"".join(records)
 
     def tick(self) -> None:
+        self._streamed.tick()
         if self._open:
             oldest = next(iter(self._open))
             if self._clock.monotonic() > self._open[oldest][1] + _OPEN_S:
                 self._close(oldest)
 
     def stop(self) -> None:
+        self._streamed.stop()
         for key in list(self._open):
             self._close(key)
 

@@ -10,6 +10,9 @@ ENGINE_UP: Final = "up"
 ENGINE_DOWN: Final = "down"
 CONTROL_LED: Final = "led"
 CONTROL_UNLED: Final = "unled"
+SPACE_LOW: Final = "low"
+SPACE_FULL: Final = "full"
+SPACE_CRITICAL: Final = "critical"
 
 
 class Replica(NamedTuple):
@@ -274,6 +277,13 @@ class Vitals(NamedTuple):
     """The worst cases in the partitions that it leads."""
     full_maps: tuple[int, ...] = ()
     """Partitions whose states have outgrown their memory maps."""
+    space: str = ""
+    """`SPACE_LOW` near its reserve, `SPACE_FULL` at it, `SPACE_CRITICAL` with little of it left."""
+    reserve_bytes: int = 0
+    headroom_bytes: int = 0
+    """What its data may grow by before the reserve."""
+    lacks_snapshots: bool = False
+    """Whether it has no space for the snapshots from which it would rebuild damaged states."""
     compaction_lacks_bytes: int = 0
     """The free space that it lacks to compact a state."""
     frozen: tuple[int, ...] = ()

@@ -231,6 +231,13 @@ TURNED_AWAY: dict[int, str] = {
 }
 """Codes of a leader that did not take the command: an earlier copy of it may have run."""
 
+NO_SPACE = (
+    int(Reason.WRITES_STOPPED),
+    b"the disks are too full for new data: consume or delete data, or enlarge them. `flo doctor`"
+    b" names the largest queues, streams and namespaces",
+)
+"""The result of a command that would use the reserve."""
+
 FROZEN = Refusal(
     Reason.WRITES_STOPPED,
     Ran.NO,

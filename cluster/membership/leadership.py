@@ -72,6 +72,8 @@ class Leadership:
         self._drains: dict[int, _Drain] = {}
         self.resting: set[NodeId] = set()
         """Nodes that an operator has asked to lead nothing for now."""
+        self.full: Mapping[NodeId, int] = {}
+        """`DiskBudget.full`: these nodes lead nothing that the others can commit without them."""
         self.draining: frozenset[NodeId] = frozenset()
         """Those of which the document of members says the same."""
         self.siblings: tuple[NodeId, ...] = ()
@@ -99,6 +101,7 @@ class Leadership:
             ready = (
                 preferred != self._node_id
                 and preferred not in self.resting | self.draining
+                and preferred not in self.full
                 and partition.group.is_ready
                 and self._network.connected(preferred)
                 and not self._timing.has_slower_disk(preferred, now)
@@ -115,12 +118,19 @@ class Leadership:
     def _lacks_space(self, number: int, partition: "LocalPartition") -> bool:
         """Ends the pause between transfers when space returns. A slow disk keeps its pause, as it
         comes and goes under load."""
-        if partition.disk_full or partition.log_full:
+        if partition.disk_full or partition.log_full or self._is_full_alone(partition):
             self._without_space.add(number)
         elif number in self._without_space:
             self._without_space.remove(number)
             self._leave_again_at.pop(number, None)
         return number in self._without_space
+
+    def _is_full_alone(self, partition: "LocalPartition") -> bool:
+        if self._node_id not in self.full:
+            return False
+        voters = partition.group.members.voters
+        others = [each for each in voters if each not in self.full]
+        return 2 * sum(map(self._network.connected, others)) > len(voters)
 
     def move(self, number: int, peer: "NodeId") -> None:
         """Transfers a leadership that this node must give up, unless that is under way."""
@@ -202,6 +212,7 @@ class Leadership:
         if not peers:
             return False
         peers = [peer for peer in peers if peer not in self.resting | self.draining] or peers
+        peers = [peer for peer in peers if peer not in self.full] or peers
         if group.accepts_proposals and (ends_transactions or not len(partition.transactions)):
             group.transfer_leadership(max(peers, key=group.level_of))
             self._request_turn(partition.partition_id)

@@ -91,6 +91,8 @@ class Monitor:
         vitals = vitals._replace(frozen=tuple(frozen))
         unresolved = self._sources.parts.comparisons.participant.unresolved
         vitals = vitals._replace(differing=tuple(sorted(unresolved)))
+        if self._parts.reserve is not None:
+            vitals = self._parts.reserve.describe(vitals)
         return with_control(self._sources, with_last_cut(self._sources, vitals))
 
     def tick(self, late_s: float) -> None:

@@ -20,6 +20,7 @@ from cluster.partition.proposing import Proposing
 from cluster.partition.reads import TRANSACT, CallWaiter, PartitionReads, Waiter
 from cluster.partition.rounds import Rounds
 from cluster.partition.snapshot_transfer import SnapshotTransfer, TransferConfig
+from cluster.partition.space_admission import SpaceAdmission
 from cluster.partition.stamps import Stamps
 from cluster.partition.too_new import TooNew
 from cluster.partition.transactions import TXN_COMMIT_ASKED, Budget, Transactions
@@ -137,6 +138,7 @@ class Partition:
             limits=limits,
         )
         self._rounds = Rounds(self._commands, group, replica, clock)
+        self.space = self._rounds.space = SpaceAdmission(group, replica, self._commands, self.read)
         self._proposing = Proposing(self._rounds, self._reads, self.stamps, self.applying, replica)
 
     # --- requests ---
@@ -153,7 +155,11 @@ class Partition:
             waiter.on_result(self.applying.refusal if self.disk_full else (Reason.SHARD_BUSY,))
         elif command[0] in SINCE and self.refuse_new(self, command):
             TooNew(partial(self.refuse_new, self, command), waiter).confirm(self.read)
-        elif not self._commands.add(command, size, waiter):
+        elif self.space.budget.full or size > self.space.budget.left:
+            self.space.submit(command, size, waiter)
+        elif self._commands.add(command, size, waiter):
+            self.space.budget.left -= size
+        else:
             self.load.refuse(waiter, command[0], command[4:6])
 
     def read(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
@@ -438,6 +444,8 @@ class Partition:
                         waiter.on_unknown()
                     self.replica.fail_at(entry.index, error)
                 assert len(answers) == len(proposed.waiters), "each command has one result"
+                if self.space.budget.full:
+                    self.space.note_applied(proposed.commands, answers)
                 for place, waiter in enumerate(proposed.waiters):
                     waiter.on_result(answers[place])
         # After the answers: an entry may have data for a call that an earlier one left waiting.

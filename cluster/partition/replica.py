@@ -138,7 +138,7 @@ class Replica:
         """Called for each part of a large batch."""
         self._pace = pace
         self._store = store
-        self._unstored_bytes_max = unstored_bytes_max
+        self.unstored_bytes_max = unstored_bytes_max
         self._machine = machine
         self.notifier: Notifier = cast("Context", machine.context).notifier
         self._usable = True
@@ -477,7 +477,7 @@ class Replica:
         nbytes = self.unstored_bytes
         if self._pace is not None and self._pace.is_due(nbytes):
             return True
-        return nbytes >= min(self._unstored_bytes_max, UNSTORED_BYTES_MAX)
+        return nbytes >= min(self.unstored_bytes_max, UNSTORED_BYTES_MAX)
 
     def _begin_read(self) -> ReadTransaction:
         """Opens a read transaction that lasts until the next write to the store."""

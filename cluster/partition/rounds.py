@@ -19,6 +19,7 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.partition.replica import Replica
+    from cluster.partition.space_admission import SpaceAdmission
     from cluster.partition.waiting_commands import WaitingCommands
     from cluster.raft.group import RaftGroup
     from cluster.state.commands import Command
@@ -41,6 +42,7 @@ class Rounds:
     ) -> None:
         self.commands = commands
         self.group = group
+        self.space: SpaceAdmission | None = None
         self.stamp_ms = 0
         """The time of the latest round."""
         self.has_lost_work = False
@@ -129,6 +131,8 @@ class Rounds:
         current = self._replica.begin_round(txn, self.stamp_ms, self._slices.rest)
         self._rests = current.rests
         most, self._requests_max = self._requests_max, _REQUESTS_MAX
+        if self.space is not None:
+            current.growth_max = self.space.growth_max()
         for scripted in list(islice(commands.scripted, most)):
             try:
                 self._effects.append(current.run(scripted.command))

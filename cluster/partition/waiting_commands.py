@@ -71,11 +71,11 @@ class Scripted:
 class Proposed:
     """The commands of one log entry that this leader proposed."""
 
-    __slots__ = ("at", "expansions", "nbytes", "waiters", "waiting", "waiting_bytes")
+    __slots__ = ("at", "commands", "expansions", "nbytes", "waiters", "waiting", "waiting_bytes")
 
     def __init__(
         self,
-        waiters: "list[Waiter]",
+        batch: Batch,
         expansions: "list[Expansion | None] | None",
         nbytes: int,
         at: float,
@@ -83,7 +83,8 @@ class Proposed:
         *,
         waiting_bytes: int,
     ) -> None:
-        self.waiters = waiters
+        self.commands = batch.commands
+        self.waiters = batch.waiters
         self.expansions = expansions
         """For results that are stored in a short form: how to make the answer."""
         self.nbytes = nbytes
@@ -159,6 +160,15 @@ class WaitingCommands:
     def are_queued(self) -> bool:
         """Whether commands without scripts wait to be proposed."""
         return bool(self._queue)
+
+    def has(self, session: int, sequence: int) -> bool:
+        """Whether such a command is queued or in the log."""
+        staged = [] if self.staging is None else self.staging.batch.commands
+        for commands in [self._queue, staged, *[each.commands for each in self._in_log.waiters]]:
+            for command in commands:
+                if command[2] == sequence and command[1] == session:
+                    return True
+        return False
 
     def announced(self) -> dict[bytes, int]:
         """The topics that the queued commands will most likely touch."""
@@ -304,7 +314,7 @@ class WaitingCommands:
         now, waiting = self._clock.monotonic(), self._in_log_commands
         expansions = [EXPANSIONS.get(command[0]) for command in batch.commands]
         proposed = Proposed(
-            batch.waiters,
+            batch,
             expansions if any(expansions) else None,
             batch.nbytes,
             now,

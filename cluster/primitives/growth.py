@@ -79,8 +79,12 @@ def _of_commit(command: Sequence[Any]) -> int:
 
 
 def _of_system_commit(command: Sequence[Any]) -> int:
-    writes = any(change[1] is not None for change in command[6])
-    return max(WORK if writes else NONE, _of_nested(command[7]))
+    """A deletion may append a short record, which tells watchers of it."""
+    values, posts = [change[1] for change in command[6]], command[7]
+    appends = all(post[0] == stream.STREAM_APPEND for post in posts)
+    if None in values and appends and not any(values):
+        return WORK if posts else NONE
+    return max(WORK if values else NONE, _of_nested(posts))
 
 
 def _of_redis(command: Sequence[Any]) -> int:

@@ -21,6 +21,10 @@ class PendingTable(Generic[T]):
     def __len__(self) -> int:
         return len(self._waiting)
 
+    @property
+    def waiters(self) -> list[T]:
+        return [waiter for _, waiter in self._waiting]
+
     def add(self, position: Position, waiter: T) -> None:
         if self._waiting and self._waiting[-1][0].index >= position.index:
             raise InvariantBrokenError(f"proposals out of order at entry {position.index}")
@@ -45,6 +49,6 @@ class PendingTable(Generic[T]):
 
     def drop_all(self) -> list[T]:
         """Removes and returns all waiters; the outcome of their proposals is unknown."""
-        waiters = [waiter for _, waiter in self._waiting]
+        waiters = self.waiters
         self._waiting.clear()
         return waiters

@@ -130,7 +130,16 @@ def free_bytes(folder: str | os.PathLike[str]) -> int | None:
         told = os.statvfs(folder)
     except OSError:
         return None
-    return told.f_bavail * told.f_frsize
+    return told.f_bavail * told.f_frsize if told.f_blocks else None
+
+
+def volume_bytes(folder: str | os.PathLike[str]) -> int:
+    """The size of its file system; 0 if the system does not tell."""
+    try:
+        told = os.statvfs(folder)
+    except OSError:
+        return 0
+    return told.f_blocks * told.f_frsize
 
 
 class DirectoryInUse(Exception):

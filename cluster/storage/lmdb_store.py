@@ -22,8 +22,10 @@ from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.checkpoints import LmdbCheckpoints
 from cluster.storage.files import DiskFailed, SyncFailed, sync_path
+from cluster.storage.holes import Holes
 from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full, no_address_space
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
+from cluster.storage.pinned_state import PinnedState
 from cluster.storage.trust import Trust
 from cluster.util.address_space import MORE_ADDRESS_SPACE, map_bytes_for
 from cluster.util.read_ahead import ReadAhead
@@ -219,6 +221,19 @@ class LmdbStore:
                 raise CorruptState(f"{path}: {failure}; remove this replica's state") from failure
             raise
         self._reader: _Reader | None = None
+        self._pinned: list[PinnedState] = []
+        self.holes = Holes(self._tables, self._file)
+
+    def pin(self) -> PinnedState:
+        """The last commit, for other threads. It is closed with the store at the latest."""
+        self._pinned = [each for each in self._pinned if not each.is_closed]
+        self._pinned.append(PinnedState(self._tables))
+        return self._pinned[-1]
+
+    def _close_env(self) -> None:
+        for each in self._pinned:
+            each.close()
+        self._env.close()
 
     def read(self) -> AbstractContextManager[LmdbReadTransaction]:
         """The last committed state; all reads until the next commit share one LMDB transaction."""
@@ -264,7 +279,7 @@ class LmdbStore:
     def discard(self) -> None:
         """Closes without a sync, since the content is about to be replaced."""
         self.end_write()
-        self._env.close()
+        self._close_env()
 
     def close(self) -> None:
         """Ends with a checkpoint; a store without any is synced and marked as clean.
@@ -284,7 +299,7 @@ class LmdbStore:
                 *(self.path, error.__cause__ or error),
             )
         finally:
-            self._env.close()
+            self._close_env()
 
     def begin_write(self) -> None:
         """Called by a write transaction before it begins."""

@@ -74,7 +74,7 @@ class Walk:
         total = META_PAGES
         for leaf in self.all_leaves(meta.free, is_free_list=True):
             for position in range(len(leaf.keys)):
-                numbers = _free_pages(leaf, self.file.value(leaf, position))
+                numbers = free_pages(leaf, self.file.value(leaf, position))
                 if not 0 < int.from_bytes(leaf.keys[position], "big") <= meta.transaction:
                     raise bad_page(leaf.number, "has a damaged list of free pages")
                 total += len(numbers)
@@ -199,7 +199,7 @@ def _to_byte_order(page: Page) -> None:
     page.keys = [key[::-1] for key in page.keys]
 
 
-def _free_pages(leaf: Page, value: bytes) -> list[int]:
+def free_pages(leaf: Page, value: bytes) -> list[int]:
     """The value is a count, then as many page numbers in descending order."""
     end = 8 + 8 * int.from_bytes(value[:8], "little")
     if end > len(value):

@@ -210,6 +210,14 @@ class Wal:
         """Size of the segments in use; one or two spare segments are not counted."""
         return len(self._ends) * self._config.segment_bytes
 
+    @property
+    def spare_bytes(self) -> int:
+        return self._pool.spare_count * self._config.segment_bytes
+
+    def keep_one_spare(self, *, is_on: bool) -> None:
+        """Has `release` recycle only one segment, since the states need the space."""
+        self._pool.keeps_one_spare = is_on
+
     def last_sequence_before(self, *, keep_bytes: int) -> int:
         """Return the newest segment to delete so that `bytes_in_use` is at most `keep_bytes`.
 

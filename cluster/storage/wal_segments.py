@@ -52,6 +52,7 @@ class SegmentPool:
         where: str,
     ) -> None:
         self.disk_full = False
+        self.keeps_one_spare = False
         self._storage = storage
         self._segment_bytes = segment_bytes
         self._where = where
@@ -70,6 +71,10 @@ class SegmentPool:
     @property
     def has_spare(self) -> bool:
         return bool(self._spares)
+
+    @property
+    def spare_count(self) -> int:
+        return len(self._spares)
 
     def wants_segment(self) -> bool:
         """Whether `prepare` should be called: no segment is ready, and none is being created."""
@@ -123,7 +128,8 @@ class SegmentPool:
             if self._oldest >= self._given_up_before:
                 return False
             name = segment_name(self._oldest)
-            recycles = len(self._spares) < _SPARES_MAX and self._has_present_size(name)
+            most = 1 if self.keeps_one_spare else _SPARES_MAX
+            recycles = len(self._spares) < most and self._has_present_size(name)
             try:
                 if recycles:
                     self._storage.rename(name, segment_name(self._last + 1))

@@ -22,6 +22,7 @@ WRITTEN_BYTES_MAX: Final = 32 << 20
 """Shared by all states of a machine. Replaced pages are reused only after a checkpoint, so files
 grow by it."""
 _WRITTEN_BYTES_LEAST: Final = 2 << 20
+_TIGHT_EVERY_S: Final = 1.0
 _LOOK_EVERY_S: Final = 0.1
 _RETRY_S: Final = 1.0
 
@@ -40,6 +41,8 @@ class Checkpointing:
         on_failure: Callable[[BaseException], None],
         member_count: int = 1,
     ) -> None:
+        self.tight_bytes = 0
+        """Set while the disk is nearly full: what all states may write between checkpoints."""
         self._member_count = member_count
         self._partitions = partitions
         self._checkpoints_of = checkpoints_of
@@ -102,11 +105,14 @@ class Checkpointing:
             return False
         states = self._member_count * len(self._partitions)
         share = max(_WRITTEN_BYTES_LEAST, WRITTEN_BYTES_MAX // states)
+        every_s = EVERY_S
+        if self.tight_bytes:
+            share, every_s = min(share, self.tight_bytes // states), _TIGHT_EVERY_S
         partition = self._partitions[number]
         # The estimate is 0 while a file that was opened with free pages does not grow.
         written = max(checkpoints.written_bytes, partition.replica.uncheckpointed_bytes)
         needs_pages = written >= share or partition.disk_full
-        is_old = number not in self._begun_at or now >= self._begun_at[number] + EVERY_S
+        is_old = number not in self._begun_at or now >= self._begun_at[number] + every_s
         return needs_pages or is_old or not checkpoints.index
 
     def _go_on(self) -> None:

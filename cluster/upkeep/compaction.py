@@ -21,6 +21,7 @@ from cluster.storage.records import HardState
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import SnapshotDamaged
 from cluster.storage.wal_errors import WalFailed
+from cluster.upkeep.disk_limits import DiskLimits
 from cluster.upkeep.log_bound import LogBound
 from cluster.upkeep.log_guard import LogGuard
 from cluster.upkeep.replica_host import ReplicaHost as ReplicaHost  # noqa: TC001
@@ -117,6 +118,7 @@ class Compaction:
         self._partitions = partitions
         self._host = host
         self._checkpointing = checkpointing
+        self.disk_limits = DiskLimits()
         self.retention = Retention(wal, partitions, clock)
         self._clock = clock
         self._executor = executor
@@ -178,6 +180,7 @@ class Compaction:
     def want_snapshot(self, partition: int, index: int) -> bool:
         """Asks for a snapshot with this applied entry; false if a job has just failed there."""
         may_work = self._may_work_on(partition)
+        may_work = may_work and self.disk_limits.fits_snapshot(self._partitions[partition])
         if may_work:
             self._wanted[partition] = index
             self._next_look = 0.0
@@ -241,7 +244,8 @@ class Compaction:
         """Decides which snapshots stay, and sets the log's limit."""
         kept: list[Partition] = []
         for number, partition in self._partitions.items():
-            partition.snapshots.is_kept = not self._host.is_replaceable(number)
+            has_space = number not in self.disk_limits.without_snapshot
+            partition.snapshots.is_kept = has_space and not self._host.is_replaceable(number)
             if partition.snapshots.is_kept:
                 kept.append(partition)
             else:
@@ -251,8 +255,10 @@ class Compaction:
             kept_bytes = sum([space_of(each).live_bytes for each in kept])
         short = self._log_bound.look(kept_bytes)
         long = self._log_bound.longer(short, state_bytes // 2)
-        self._bound = long if self.retention.wants_long_log(short, long) else short
         self._guard.follow(long)
+        short = min(short, self.disk_limits.log_bytes)
+        long = min(long, self.disk_limits.long_log_bytes)
+        self._bound = long if self.retention.wants_long_log(short, long) else short
 
     def _drop_snapshot(self, number: int, partition: Partition) -> None:
         """Deletes one that is not kept, if nobody uses it or the log does not continue it."""
@@ -263,7 +269,12 @@ class Compaction:
         base_index = self._wal.group(number).base_index
         if (self._checkpointing.index_of(number) or 0) < base_index:
             return  # A start would still need it.
-        if latest.last_index < base_index or self.retention.is_snapshot_unused(partition):
+        is_in_the_way = self.disk_limits.is_tight and self.retention.needed_from(partition) is None
+        if (
+            is_in_the_way
+            or latest.last_index < base_index
+            or self.retention.is_snapshot_unused(partition)
+        ):
             try:
                 snapshots.remove()
             except OSError as error:
@@ -277,7 +288,8 @@ class Compaction:
             held = latest.last_index if latest is not None else 0
             is_needed = partition.snapshots.is_kept or bool(partition.group.needing_snapshot)
             missing = is_needed and held < self._wal.group(number).base_index
-            if (missing or partition.transfer.wants_snapshot) and self._may_work_on(number):
+            is_due = (missing or partition.transfer.wants_snapshot) and self._may_work_on(number)
+            if is_due and self.disk_limits.fits_snapshot(partition):
                 self._take(number, partition)
                 return True
         return False
@@ -305,8 +317,11 @@ class Compaction:
                 continue
             # A slow or stuck reader of a snapshot must not make the log grow without limit.
             needed_from = self.retention.needed_from(partition)
-            if needed_from is not None and index > needed_from and in_use <= 2 * self._guard.bound:
+            most = 2 * min(self._guard.bound, self.disk_limits.long_log_bytes)
+            if needed_from is not None and index > needed_from and in_use <= most:
                 continue
+            if self.disk_limits.is_tight:
+                index = min(index, partition.group.applied_index)
             if index > partition.group.applied_index:
                 # The state needs these entries, even if a received snapshot covers them: a full
                 # disk can keep it from applying committed ones.
@@ -342,7 +357,7 @@ class Compaction:
             self._next_look = 0.0
         if checkpoint is not None and index > checkpoint:
             self._checkpointing.want(number)
-        if is_kept and index > held:
+        if is_kept and index > held and self.disk_limits.fits_snapshot(partition):
             self._take(number, partition)
         return stores or self._busy
 

@@ -69,6 +69,7 @@ class Reclaiming:
     ) -> None:
         self.space_of: Callable[[Partition], Space] = space_of
         self.free_bytes = free_bytes
+        self.spare_bytes = _SPARE_BYTES
         self.problem = ""
         """Why a state was left as it is, since the last round began."""
         self.lacking_bytes = 0
@@ -141,7 +142,7 @@ class Reclaiming:
             self._skip(partition, "its replica has stopped or does not take part yet")
             return
         space, free = self.space_of(partition), self.free_bytes()
-        needed = (2 if partition.snapshots.is_kept else 1) * space.live_bytes + _SPARE_BYTES
+        needed = (2 if partition.snapshots.is_kept else 1) * space.live_bytes + self.spare_bytes
         if free is not None and free < needed:
             self.lacking_bytes = max(self.lacking_bytes, needed - free)
             self._skip(partition, f"it needs {size(needed)} of free space, and has {size(free)}")

@@ -2,8 +2,8 @@
 
 Every node sends a report to all connected ones every few seconds: its release, the state of its
 replicas, its vitals, and how many requests it has answered. Nothing depends on it but what
-operators see, a hand-over that one has asked for, who stands in for an engine that is down, and
-where Sentinel clients are sent.
+operators see, a hand-over that one has asked for, who stands in for an engine that is down,
+where Sentinel clients are sent, and whether a majority has disk space for new data.
 """
 
 from __future__ import annotations
@@ -199,6 +199,10 @@ class Reports:
     def of(self, node_id: NodeId) -> Report | None:
         """The last report of a connected node."""
         return self._reports.get(node_id)
+
+    def space(self) -> dict[NodeId, str]:
+        """`Vitals.space` of the connected nodes."""
+        return {node: report.vitals.space for node, report in self._reports.items()}
 
     def joins(self, node_id: NodeId) -> int:
         """How often a node has connected since this one started."""

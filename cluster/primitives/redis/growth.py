@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from cluster.gate.refusals import NO_SPACE
+from cluster.primitives.redis.replies import error
 from cluster.primitives.redis.table import COMMANDS, look_up
 
 if TYPE_CHECKING:
@@ -20,115 +22,32 @@ DATA: Final = 2
 """Adds new data or new work."""
 
 LEASE_BYTES_MAX: Final = 256
+NO_SPACE_REPLY: Final = error(f"MISCONF not run: {NO_SPACE[1].decode()}")
 
-TAKES: Final = frozenset(
-    [
-        "blmove",
-        "blmpop",
-        "blpop",
-        "brpop",
-        "brpoplpush",
-        "bzmpop",
-        "bzpopmax",
-        "bzpopmin",
-        "lmove",
-        "lmpop",
-        "lpop",
-        "lrem",
-        "rpop",
-        "rpoplpush",
-        "smove",
-        "spop",
-        "srem",
-        "xack",
-        "xautoclaim",
-        "xclaim",
-        "xreadgroup",
-        "zmpop",
-        "zpopmax",
-        "zpopmin",
-        "zrem",
-    ]
+
+def _names(text: str) -> frozenset[str]:
+    return frozenset(text.split())
+
+
+TAKES: Final = _names(
+    "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin lmove lmpop lpop lrem rpop"
+    " rpoplpush smove spop srem xack xautoclaim xclaim xreadgroup zmpop zpopmax zpopmin zrem"
 )
 """These mark a transaction or a script as a consumer's. Producers use deletes and trims too."""
-PUSHES: Final = frozenset(["linsert", "lpush", "lpushx", "rpush", "rpushx", "xadd"])
-ADDING: Final = PUSHES | frozenset(
-    [
-        "append",
-        "bitfield",
-        "bitop",
-        "copy",
-        "decr",
-        "decrby",
-        "geoadd",
-        "geosearchstore",
-        "getset",
-        "hincrby",
-        "hincrbyfloat",
-        "hmset",
-        "hset",
-        "hsetnx",
-        "incr",
-        "incrby",
-        "incrbyfloat",
-        "lset",
-        "mset",
-        "msetnx",
-        "pfadd",
-        "pfmerge",
-        "psetex",
-        "sadd",
-        "sdiffstore",
-        "set",
-        "setbit",
-        "setex",
-        "setnx",
-        "setrange",
-        "sinterstore",
-        "sunionstore",
-        "zadd",
-        "zdiffstore",
-        "zincrby",
-        "zinterstore",
-        "zrangestore",
-        "zunionstore",
-    ]
+PUSHES: Final = _names("linsert lpush lpushx rpush rpushx xadd")
+ADDING: Final = PUSHES | _names(
+    "append bitfield bitop copy decr decrby geoadd geosearchstore getset hincrby hincrbyfloat"
+    " hmset hset hsetnx incr incrby incrbyfloat lset mset msetnx pfadd pfmerge psetex sadd"
+    " sdiffstore set setbit setex setnx setrange sinterstore sunionstore zadd zdiffstore zincrby"
+    " zinterstore zrangestore zunionstore"
 )
 STORING: Final = frozenset(("georadius", "georadiusbymember", "sort"))
 """Reads, unless they have the option STORE."""
-NOT_ADDING: Final = TAKES | frozenset(
-    [
-        "del",
-        "eval",
-        "evalsha",
-        "expire",
-        "expireat",
-        "flo.script",
-        "flo.setevents",
-        "flushdb",
-        "getdel",
-        "getex",
-        "hdel",
-        "ltrim",
-        "persist",
-        "pexpire",
-        "pexpireat",
-        "rename",
-        "renamenx",
-        "script|flush",
-        "script|load",
-        "unlink",
-        "xdel",
-        "xgroup|create",
-        "xgroup|createconsumer",
-        "xgroup|delconsumer",
-        "xgroup|destroy",
-        "xgroup|setid",
-        "xtrim",
-        "zremrangebylex",
-        "zremrangebyrank",
-        "zremrangebyscore",
-    ]
+NOT_ADDING: Final = TAKES | _names(
+    "del eval evalsha expire expireat flo.script flo.setevents flushdb getdel getex hdel ltrim"
+    " persist pexpire pexpireat rename renamenx script|flush script|load unlink xdel"
+    " xgroup|create xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|setid xtrim"
+    " zremrangebylex zremrangebyrank zremrangebyscore"
 )
 
 _UNACKED: Final = (b"unacked", b"unacked_index")

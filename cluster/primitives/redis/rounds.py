@@ -9,9 +9,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
+from cluster.gate.refusals import NO_SPACE
 from cluster.primitives.context import Context
 from cluster.primitives.redis import running
 from cluster.primitives.redis.database import Database
+from cluster.primitives.redis.growth import DATA, NO_SPACE_REPLY, growth_of_all
 from cluster.primitives.redis.replies import TooMuchError, error
 from cluster.primitives.redis.running import ENTRY_WORK_MAX, PIPELINE_BYTES_MAX, PIPELINE_WORK_MAX
 from cluster.primitives.redis.script_calls import ScriptCalls, draw_of
@@ -88,6 +90,8 @@ class Round:
         """Of the commands that `run` has returned."""
         self.is_over = False
         """True if no further request may run."""
+        self.growth_max = DATA
+        """Effects with a higher growth are refused for lack of disk space."""
 
     def run(self, asked: Command) -> Command:
         """Runs a request, and returns the command for the log."""
@@ -132,8 +136,18 @@ class Round:
         except TooMuchError as excess:
             calls.effects, calls.is_spoiled = [], True
             return running.undone(excess)
+        if self._drops_effects(calls, 0):
+            return NO_SPACE
         self._context.redis_work += len(commands) + len(watched) + db.take_work()
         return 0, REPLIES, replies
+
+    def _drops_effects(self, calls: ScriptCalls, first: int) -> bool:
+        """Drops the effects from `first` on, if the disks have no space for them."""
+        if self.growth_max == DATA or growth_of_all(calls.effects[first:]) <= self.growth_max:
+            return False
+        del calls.effects[first:]
+        calls.is_spoiled = True
+        return True
 
     def _pipeline(
         self, db: Database, calls: ScriptCalls, commands: tuple[Words, ...]
@@ -146,7 +160,9 @@ class Round:
             effects = len(calls.effects)
             db.rests.position = len(replies)
             reply = running.run(db, words)
-            if calls.nbytes + nbytes + len(reply) > most:
+            if self._drops_effects(calls, effects):
+                reply = NO_SPACE_REPLY
+            elif calls.nbytes + nbytes + len(reply) > most:
                 del calls.effects[effects:]
                 text = f"ERR the reply has more than {most >> 20} MiB: send this apart from scripts"
                 reply, calls.is_spoiled = error(text), True

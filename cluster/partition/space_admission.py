@@ -1,0 +1,185 @@
+"""Refuses commands that grow the data while a partition's disks are at their reserve.
+
+A refusal says "not applied", which must also be true of earlier copies of the command. So the
+leader first makes a read, which shows that it knows all committed entries, and then asks the
+session. A repetition is proposed as usual: it gets the stored result and adds nothing.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.gate.refusals import NO_SPACE
+from cluster.partition.reads import Waiter
+from cluster.primitives.growth import DATA, NONE, WORK, growth_of
+from cluster.primitives.kv.queries import EXISTS
+from cluster.primitives.redis import growth as redis
+from cluster.primitives.redis.running import decode
+from cluster.state.commands import REPLIES
+from cluster.state.packing import pack
+from flo.wire.messages.redis import ATOMIC, REDIS_TAKE, REDIS_WRITE, SCRIPTED
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from cluster.partition.replica import Replica
+    from cluster.partition.waiting_commands import WaitingCommands
+    from cluster.primitives.redis.command import Words
+    from cluster.primitives.view import Result
+    from cluster.raft.group import RaftGroup
+    from cluster.raft.types import NodeId
+    from cluster.state.commands import Command
+
+_CREDIT_PER_TAKE: Final = 1024
+_CREDIT_MAX: Final = 4 << 20
+_WORD_BYTES: Final = 16
+_EMPTY_REPLIES: Final = (b"$-1", b"*-1", b"*0", b"~0", b"_", b":0", b"-")
+
+
+class DiskBudget:
+    """What the partitions of a node know about disks; `cluster.upkeep.reserve` sets it."""
+
+    __slots__ = ("full", "left")
+
+    def __init__(self) -> None:
+        self.left = 1 << 60
+        """Bytes of new data that may be admitted before the disk is measured again."""
+        self.full: dict[NodeId, int] = {}
+        """The nodes at their reserve, with the highest growth that each has space for."""
+
+
+class SpaceAdmission:
+    """That of one partition."""
+
+    def __init__(
+        self,
+        group: RaftGroup,
+        replica: Replica,
+        commands: WaitingCommands,
+        read: Callable[[int, Sequence[object], Waiter], None],
+    ) -> None:
+        self.budget = DiskBudget()
+        self.group = group
+        self._replica = replica
+        self._commands = commands
+        self._read = read
+        self._credit: dict[bytes, int] = {}
+        """By namespace, the bytes that Redis consumers may write for what they have taken."""
+
+    def growth_max(self, size: int = 0) -> int:
+        """The highest growth that a reachable majority has space for."""
+        budget, members = self.budget, self.group.members
+        own, most = members.own.node, DATA
+        if budget.full:
+            nodes = [node for node in members.voters if node == own or node in members.linked]
+            limits = sorted([budget.full.get(node, DATA) for node in nodes], reverse=True)
+            most = min([DATA, *limits[: len(members.voters) // 2 + 1]])
+        return min(most, WORK) if size > budget.left and own not in budget.full else most
+
+    def submit(self, command: Command, size: int, waiter: Waiter) -> None:
+        """Queues a command, or the first commands of a Redis pipeline, or refuses it."""
+        most = self.growth_max(size)
+        fields: Any = command
+        if most == DATA:
+            self.budget.left -= size
+            self.add(command, size, waiter)
+        elif command[0] == REDIS_WRITE and not fields[5] & SCRIPTED:
+            self._submit_redis(command, size, waiter, most)
+        elif growth_of(command) <= most:
+            self.add(command, size, waiter)
+        else:
+            self._refuse(command, size, waiter, NO_SPACE)
+
+    def add(self, command: Command, size: int, waiter: Waiter) -> None:
+        if not self._commands.add(command, size, waiter):
+            self._commands.load.refuse(waiter, command[0], command[4:6])
+
+    def may_have_run(self, command: Sequence[Any]) -> bool:
+        """Whether a copy has run or still may, or its session cannot tell."""
+        session, sequence = command[1:3]
+        if not session:
+            return False
+        is_known = self._replica.recall(session, sequence) is not None
+        return is_known or self._commands.has(session, sequence)
+
+    def note_applied(self, commands: Sequence[Any], results: Sequence[Any]) -> None:
+        """Credits Redis takes: many consumers record a job elsewhere after they have popped it."""
+        for command, result in zip(commands, results, strict=True):
+            if command[0] in (REDIS_WRITE, REDIS_TAKE) and result[:2] == (0, REPLIES):
+                for words, reply in zip(decode(command[6]) or (), result[2], strict=False):
+                    if redis.name_of(words) in redis.TAKES and not reply.startswith(_EMPTY_REPLIES):
+                        credit = min(self._credit.get(command[4], 0), _CREDIT_MAX)
+                        self._credit[command[4]] = credit + len(reply) + _CREDIT_PER_TAKE
+
+    def forget_credit(self) -> None:
+        self._credit.clear()
+
+    def _submit_redis(self, command: Any, size: int, waiter: Waiter, most: int) -> None:  # noqa: ANN401
+        """A pipeline may join commands of several clients, so each is judged by itself. Those that
+        get no reply are sent again."""
+        namespace, commands = command[4], decode(command[6]) or ()
+        units = [commands] if command[5] & ATOMIC else [(words,) for words in commands]
+        count = 0
+        while count < len(units) and self._admits(namespace, units[count], most, pays=True):
+            count += 1
+        if count == len(units):
+            self.add(command, size, waiter)
+        elif count:
+            self.add((*command[:6], pack(commands[:count]), *command[7:]), size, waiter)
+        else:
+            while count < len(units) and not self._admits(namespace, units[count], most):
+                count += 1
+            replies = (0, REPLIES, (redis.NO_SPACE_REPLY,) * count)
+            self._refuse(command, size, waiter, NO_SPACE if count == len(units) else replies)
+
+    def _admits(
+        self, namespace: bytes, commands: Sequence[Words], most: int, *, pays: bool = False
+    ) -> bool:
+        if redis.growth_of_all(commands) <= most:
+            return True
+        credit = self._credit.get(namespace, 0)
+        if most == NONE or not credit or redis.has_any(commands, redis.PUSHES):
+            return False
+        cost = sum([len(word) + _WORD_BYTES for words in commands for word in words])
+        if pays and cost <= credit:
+            self._credit[namespace] = credit - cost
+        return cost <= credit
+
+    def _refuse(self, command: Command, size: int, waiter: Waiter, refusal: Result) -> None:
+        self._read(EXISTS, (b"", b""), _Refusing(self, command, size, waiter, refusal=refusal))
+
+
+class _Refusing(Waiter):
+    """Waits for the read before a refusal."""
+
+    def __init__(
+        self,
+        admission: SpaceAdmission,
+        command: Command,
+        size: int,
+        waiter: Waiter,
+        *,
+        refusal: Result,
+    ) -> None:
+        self._admission = admission
+        self._term = admission.group.leads_term
+        self._command = command
+        self._size = size
+        self._waiter = waiter
+        self._refusal = refusal
+
+    def on_result(self, result: Result) -> None:
+        if result[0] != 0:
+            self._waiter.on_result(result)
+        elif self._admission.group.leads_term != self._term:
+            self.on_not_leader(0)
+        elif self._admission.may_have_run(self._command):
+            self._admission.add(self._command, self._size, self._waiter)
+        else:
+            self._waiter.on_result(self._refusal)
+
+    def on_not_leader(self, leader: NodeId) -> None:
+        self._waiter.on_not_leader(leader)
+
+    def on_unknown(self) -> None:
+        self.on_not_leader(0)

@@ -1,0 +1,97 @@
+"""One version of an open state, which is checked and copied without any disk space.
+
+A copy goes through a pipe. It has the same bytes each time, so one pass can compute the digest that
+names a snapshot, and a second one can deliver it.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+from concurrent.futures import Future, ThreadPoolExecutor
+from hashlib import blake2b
+from threading import Lock
+from typing import TYPE_CHECKING, BinaryIO, Final
+
+from cluster.primitives.checking import checked_rows
+from cluster.storage.lmdb_tables import LmdbReadTransaction
+from flo.wire.messages.backup import DIGEST_BYTES
+
+if TYPE_CHECKING:
+    from cluster.storage.lmdb_tables import Tables
+
+_READ_BYTES: Final = 1 << 20
+
+
+class PinnedState:
+    """The last commit. LMDB reuses no pages until `close`, which any thread may call. Use one of
+    the other methods at a time. Their futures fail with `CorruptState` or OSError."""
+
+    def __init__(self, tables: Tables) -> None:
+        self.is_closed = False
+        self._tables = tables
+        self._txn = tables.env.begin()
+        self._threads = ThreadPoolExecutor(max_workers=2, thread_name_prefix="flo-pinned")
+        self._lock = Lock()
+        self._closing = Lock()
+        self._copy: tuple[BinaryIO, Future[None]] | None = None
+
+    def check(self) -> Future[None]:
+        """Checks all rows."""
+        return self._threads.submit(self._check)
+
+    def measure(self) -> Future[tuple[int, bytes]]:
+        """Checks all rows, and computes the size and the digest of the copy."""
+        return self._threads.submit(self._measure)
+
+    def read(self, count: int) -> bytes:
+        """The next bytes of the copy; nothing at its end, after which it begins again. Raises
+        OSError."""
+        with self._lock:
+            self._raise_if_closed()
+            if self._copy is None:
+                reader, writer = os.pipe()
+                self._copy = os.fdopen(reader, "rb"), self._threads.submit(self._write, writer)
+            data = self._copy[0].read(count)
+            if not data and (error := self._end_copy()) is not None:
+                raise OSError(errno.EIO, f"copying the state: {error}") from error
+            return data
+
+    def close(self) -> None:
+        with self._closing:
+            if not self.is_closed:
+                self.is_closed = True
+                with self._lock:
+                    self._end_copy()
+                self._threads.shutdown()
+                self._txn.abort()
+
+    def _check(self) -> None:
+        for _ in checked_rows(LmdbReadTransaction(self._txn, self._tables)):
+            self._raise_if_closed()
+
+    def _measure(self) -> tuple[int, bytes]:
+        self._check()
+        size, digest = 0, blake2b(digest_size=DIGEST_BYTES)
+        while data := self.read(_READ_BYTES):
+            size += len(data)
+            digest.update(data)
+        return size, digest.digest()
+
+    def _write(self, descriptor: int) -> None:
+        try:
+            self._tables.env.copyfd(descriptor, compact=True, txn=self._txn)
+        finally:
+            os.close(descriptor)
+
+    def _end_copy(self) -> BaseException | None:
+        """An unfinished copy ends at the closed pipe."""
+        copy, self._copy = self._copy, None
+        if copy is None:
+            return None
+        copy[0].close()
+        return copy[1].exception()
+
+    def _raise_if_closed(self) -> None:
+        if self.is_closed:
+            raise OSError(errno.ECANCELED, "the state was closed")

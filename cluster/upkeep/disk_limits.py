@@ -1,0 +1,28 @@
+"""What the free disk space allows compaction to do; `reserve` sets it."""
+
+from typing import TYPE_CHECKING
+
+from cluster.upkeep.space import space_of
+
+if TYPE_CHECKING:
+    from cluster.partition.partition import Partition
+
+_ANY = 1 << 60
+
+
+class DiskLimits:
+    def __init__(self) -> None:
+        self.log_bytes = _ANY
+        self.long_log_bytes = _ANY
+        """While a replica or a backup needs old entries."""
+        self.is_tight = False
+        self.snapshot_bytes = _ANY
+        """The largest snapshot that leaves the reserve alone."""
+        self.urgent_snapshot_bytes = _ANY
+        """The largest that may be written at all."""
+        self.without_snapshot: set[int] = set()
+        """Partitions that would keep a snapshot, and have no space for it."""
+
+    def fits_snapshot(self, partition: "Partition", *, is_urgent: bool = True) -> bool:
+        most = self.urgent_snapshot_bytes if is_urgent else self.snapshot_bytes
+        return space_of(partition).live_bytes <= most

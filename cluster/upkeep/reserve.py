@@ -1,0 +1,171 @@
+"""Keeps a reserve of disk space, in which consumers and deletes can empty a full cluster.
+
+It measures the disk, tells leaders what they may admit, and has the node save space as the reserve
+comes near. `cluster/storage/DESIGN.md` has the reasons.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final, Protocol
+
+from cluster.findings.cluster_view import SPACE_CRITICAL, SPACE_FULL
+from cluster.findings.rows import size
+from cluster.partition.replica import UNSTORED_BYTES_MAX
+from cluster.primitives.growth import NONE, WORK
+from cluster.storage import files
+from cluster.upkeep.punching import Punching
+from cluster.upkeep.spare_snapshots import SpareSnapshots
+from cluster.upkeep.watermarks import Watermarks
+
+if TYPE_CHECKING:
+    from cluster.config.node import NodeConfig
+    from cluster.findings.cluster_view import Vitals
+    from cluster.partition.partition import Partition
+    from cluster.partition.space_admission import DiskBudget
+    from cluster.storage.wal import Wal
+    from cluster.upkeep.checkpointing import Checkpointing
+    from cluster.upkeep.compaction import Compaction
+    from cluster.upkeep.reclaiming import Reclaiming
+    from cluster.upkeep.reports import Reports
+    from cluster.util.clock import Clock
+
+logger = logging.getLogger("flo.storage")
+
+_LOOK_EVERY_S: Final = 0.1
+_COMPACT_EVERY_S: Final = 15.0
+_GROWTH_MAX: Final = {SPACE_FULL: WORK, SPACE_CRITICAL: NONE}
+_COPIES: Final = 3
+"""Disk space for each byte of a command: in the log, and in half-empty pages."""
+_STORES_PER_RESERVE: Final = 128
+"""Each small change may copy a page, so a store can take many times its size."""
+
+
+class Parts(Protocol):
+    """The parts of a node that use disk space."""
+
+    groups: dict[int, Partition]
+    disk_budget: DiskBudget
+    checkpointing: Checkpointing
+    compaction: Compaction
+    reclaiming: Reclaiming
+
+    @property
+    def waiting_bytes(self) -> int: ...
+
+    def state_bytes(self) -> int: ...
+
+
+class Reserve:
+    """Call `tick` often."""
+
+    def __init__(
+        self, config: NodeConfig, parts: Parts, wal: Wal, reports: Reports, *, clock: Clock
+    ) -> None:
+        self.pressure = ""
+        self.marks: Watermarks | None = None
+        self._config = config
+        self._parts = parts
+        self._wal = wal
+        self._reports = reports
+        self._clock = clock
+        self._limits = parts.compaction.disk_limits
+        self._punching = Punching(parts.groups, clock)
+        self._snapshots = SpareSnapshots(parts.groups, wal, self._limits.without_snapshot)
+        self._look_at = self._compact_at = 0.0
+
+    def tick(self, *, is_idle: bool) -> None:
+        if self._punching.queue:
+            self._punching.step()
+        if self._limits.is_tight or (not is_idle and self._clock.monotonic() >= self._look_at):
+            self.look()
+
+    def look(self) -> None:
+        self._look_at = self._clock.monotonic() + _LOOK_EVERY_S
+        marks = self._measure()
+        if marks is None:
+            return
+        pressure = marks.pressure(was_full=self.marks is None or self.pressure in _GROWTH_MAX)
+        if pressure != self.pressure:
+            self._report(pressure, marks)
+        if self.marks is not None:  # At a start, compaction has yet to say which are kept.
+            self._snapshots.look(marks)
+        self.marks, self.pressure = marks, pressure
+        self._limit_admission(marks)
+        if marks.is_tight or self._limits.is_tight:
+            self._save_space(marks)
+        self._limit_compaction(marks)
+
+    def describe(self, vitals: Vitals) -> Vitals:
+        if self.marks is None:
+            return vitals
+        return vitals._replace(
+            space=self.pressure,
+            reserve_bytes=self.marks.reserve,
+            headroom_bytes=max(0, self.marks.headroom),
+            lacks_snapshots=bool(self._limits.without_snapshot),
+        )
+
+    def _measure(self) -> Watermarks | None:
+        free, wal = files.free_bytes(self._config.data_dir), self._wal
+        if free is None:
+            return None
+        unstored = snapshots = 0
+        for partition in self._parts.groups.values():
+            latest = partition.snapshots.latest
+            snapshots += 0 if latest is None else latest.size
+            unstored += 0 if partition.broken else partition.replica.unstored_bytes
+        return Watermarks(
+            free=free - unstored,
+            data=self._parts.state_bytes() + unstored + snapshots,
+            log=wal.bytes_in_use + wal.spare_bytes,
+            segment=wal.segment_bytes,
+            log_limit=self._config.limits.log_bytes_max,
+        )
+
+    def _limit_admission(self, marks: Watermarks) -> None:
+        budget = self._parts.disk_budget
+        pressures = self._reports.space() | {self._config.node_id: self.pressure}
+        full = {node: _GROWTH_MAX[each] for node, each in pressures.items() if each in _GROWTH_MAX}
+        if budget.full and not full:
+            for partition in self._parts.groups.values():
+                partition.space.forget_credit()
+        budget.full.clear()
+        budget.full.update(full)
+        budget.left = (marks.free - marks.reserve // 4) // _COPIES - self._parts.waiting_bytes
+
+    def _limit_compaction(self, marks: Watermarks) -> None:
+        limits = self._limits
+        is_critical = self.pressure == SPACE_CRITICAL
+        limits.is_tight = marks.is_tight
+        limits.log_bytes = marks.segment if is_critical else marks.log_max
+        spare = 0 if is_critical else max(0, marks.headroom) // 4 + marks.reserve // 4
+        limits.long_log_bytes = limits.log_bytes + spare
+        limits.urgent_snapshot_bytes = marks.free - marks.reserve // 4
+        limits.snapshot_bytes = min(marks.headroom, marks.free - marks.reserve) // 2
+        self._wal.keep_one_spare(is_on=marks.is_tight)
+
+    def _save_space(self, marks: Watermarks) -> None:
+        parts, now = self._parts, self._clock.monotonic()
+        most = marks.reserve // _STORES_PER_RESERVE if marks.is_tight else UNSTORED_BYTES_MAX
+        for partition in parts.groups.values():
+            partition.replica.unstored_bytes_max = most
+        parts.checkpointing.tight_bytes = marks.reserve // 8 if marks.is_tight else 0
+        parts.reclaiming.spare_bytes = min(parts.reclaiming.spare_bytes, marks.reserve // 4)
+        self._punching.look()
+        needs_copies = self.pressure in _GROWTH_MAX and not self._punching.is_supported
+        if needs_copies and now >= self._compact_at:
+            self._compact_at = now + _COMPACT_EVERY_S
+            parts.reclaiming.compact_all()
+
+    def _report(self, pressure: str, marks: Watermarks) -> None:
+        self._reports.hurry()
+        folder = self._config.data_dir
+        if pressure in _GROWTH_MAX and self.pressure not in _GROWTH_MAX:
+            logger.error(
+                "no space for new data in %s: %s are free, and %s are reserved for consumers and"
+                " deletes. Free space on this disk, or consume or delete data",
+                *(folder, size(max(0, marks.free)), size(marks.reserve)),
+            )
+        elif self.pressure in _GROWTH_MAX and pressure not in _GROWTH_MAX:
+            logger.warning("there is space for new data in %s again", folder)

@@ -1,0 +1,78 @@
+"""Gives up the snapshots that replicas without peers keep, while the disk cannot hold new ones.
+
+Otherwise their log could never be shortened again. A state becomes the only copy only after all its
+rows were checked.
+"""
+
+import logging
+from typing import TYPE_CHECKING
+
+from cluster.storage.lmdb_store import LmdbStore
+from cluster.upkeep.space import space_of
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from concurrent.futures import Future
+
+    from cluster.partition.partition import Partition
+    from cluster.storage.pinned_state import PinnedState
+    from cluster.storage.wal import Wal
+    from cluster.upkeep.watermarks import Watermarks
+
+logger = logging.getLogger("flo.snapshot")
+
+
+class SpareSnapshots:
+    """`given_up` is `DiskLimits.without_snapshot`."""
+
+    def __init__(
+        self, partitions: "Mapping[int, Partition]", wal: "Wal", given_up: set[int]
+    ) -> None:
+        self._partitions = partitions
+        self._wal = wal
+        self._given_up = given_up
+        self._checking: tuple[Partition, PinnedState, Future[None]] | None = None
+        self._damaged: dict[int, Partition] = {}
+
+    def look(self, marks: "Watermarks") -> None:
+        if self._checking is not None:
+            if not self._checking[2].done():
+                return
+            self._end_check(*self._checking)
+        if marks.headroom > marks.reserve // 2 + 3 * marks.data:
+            if self._given_up:
+                logger.info("the disk has space again: states keep a snapshot")
+                self._given_up.clear()
+            return
+        for number, partition in self._partitions.items():
+            is_kept = partition.snapshots.is_kept and number not in self._given_up
+            if is_kept and not partition.broken and self._damaged.get(number) is not partition:
+                needed = space_of(partition).live_bytes + marks.reserve // 4
+                if needed > min(marks.headroom, marks.free - marks.reserve // 2):
+                    self._begin_check(partition)
+                if self._checking is not None:
+                    return
+
+    def _begin_check(self, partition: "Partition") -> None:
+        store, number = partition.replica.backing, partition.partition_id
+        if not isinstance(store, LmdbStore) or not store.checkpoints.index:
+            return
+        if partition.snapshots.latest is None and self._wal.group(number).base_index:
+            self._given_up.add(number)  # It is the only copy already.
+        else:
+            state = store.pin()
+            self._checking = partition, state, state.check()
+
+    def _end_check(self, partition: "Partition", state: "PinnedState", job: "Future[None]") -> None:
+        self._checking, number = None, partition.partition_id
+        state.close()
+        if job.exception() is not None:
+            self._damaged[number] = partition
+            logger.error("partition %d keeps snapshot and log: %s", number, job.exception())
+            return
+        if not self._given_up:
+            logger.warning(
+                "the disk has no space for snapshots: until it has, only a backup can repair a"
+                " damaged state. Delete data, or enlarge the disk"
+            )
+        self._given_up.add(number)
