@@ -165,6 +165,9 @@ LARGE_REDIS: Final = 19
 """From this level on Redis commands have higher limits, sorted sets an index of ranks, and streams
 gaps; there are bitmaps, HyperLogLog, GEO and keyspace notifications."""
 
+CHUNKED_STRINGS: Final = 20
+"""From this level on large Redis strings are stored in chunks."""
+
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
 """In the number of a LEVEL entry: the cluster is new, and gets the defaults of the level."""

@@ -15,6 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.primitives.context import Context
+from cluster.primitives.kv.chunks import whole
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.kv.queries import EXISTS, GET, find, marked
@@ -387,6 +388,7 @@ def _read(entry: _Open, view: View, code: int, key: bytes) -> Result:
         return (0, False, 0) if record is None else (0, True, _shown(record.version))
     if record is None:
         return (Reason.NOT_FOUND,)
+    record = whole(view.txn, record)
     if record.head:
         return IS_COLLECTION
     return 0, marked(_shown(record.version), counter=record.counter), record.value

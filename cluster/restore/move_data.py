@@ -12,6 +12,7 @@ from typing import cast
 from cluster.primitives.context import Context
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.bounds import Bounds
+from cluster.primitives.kv.chunks import split_if_large, whole
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.databases import account
 from cluster.primitives.kv.keyspace import Record
@@ -81,13 +82,14 @@ def _remember_deleted_queue(digest: bytes, known: dedup.Dedup, context: Context)
 
 def _move_keys(move: Move, source: int, txn: ReadTransaction) -> None:
     now_ms = move.new.now_ms
-    for full, record in keyspace.scan(txn, b"", _AFTER_OBJECTS):
-        if live(record, now_ms) is None:
+    for full, stored in keyspace.scan(txn, b"", _AFTER_OBJECTS):
+        if live(stored, now_ms) is None:
             continue
         namespace, _, key = full.partition(b"\x00")
         target = move.home(namespace, key)
         if not move.takes(source, target):
             continue
+        record = whole(txn, stored)
         if record.head:
             elements = scan_elements(txn, full, record, b"")
             _move_rows(move, target, (row for _, row in elements if row))
@@ -115,6 +117,7 @@ def _put(
     """Writes a key that is not there."""
     if record.expires_at_ms:
         context.expiry.move(context.txn, full, old_ms=0, new_ms=record.expires_at_ms)
+    split_if_large(context, record)
     account(context, full, None, record)
     keyspace.put(context.txn, full, record)
     for slot, row in earlier:

@@ -9,6 +9,7 @@ _MODULES: list[str] = [
     "grammar_geo",
     "grammar_hashes",
     "grammar_hll",
+    "grammar_large_strings",
     "grammar_lists",
     "grammar_scripts",
     "grammar_sets",

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.levels import BOUNDED
 from cluster.primitives.kv import history, keyspace
+from cluster.primitives.kv.chunks import is_collection, length_of, whole
 from cluster.primitives.kv.databases import account
 from cluster.primitives.kv.kept import STRING
 from cluster.primitives.kv.keyspace import Record
@@ -67,7 +68,7 @@ def put(context: Context, command: PutCommand) -> Result:
         if revision:
             return 0, revision
     stored = None if row is None else keyspace.read_record(context.txn, full, row)
-    if stored is not None and stored.head and live(stored, context.stamp_ms) is not None:
+    if stored is not None and is_collection(stored) and live(stored, context.stamp_ms) is not None:
         return IS_COLLECTION
     if cas is not None or flags:
         refusal = _check_conditions(_version_at(stored, context.stamp_ms), flags, cas)
@@ -103,7 +104,7 @@ def incr(context: Context, command: IncrCommand) -> Result:
     record = live(stored, context.stamp_ms)
     if record is None:
         total, expires_at_ms = delta, 0
-    elif record.head:
+    elif is_collection(record):
         return IS_COLLECTION
     elif len(record.value) != COUNTER_BYTES:
         return _WRONG_TYPE
@@ -149,8 +150,10 @@ def kv_history(
     """
     full = namespace + b"\x00" + key
     stored = keyspace.get(txn, full)
-    if stored is not None and stored.kind and (stored.head or stored.flushed):
-        return []
+    if stored is not None and stored.kind:
+        if is_collection(stored) or stored.flushed:
+            return []
+        stored = whole(txn, stored)
     return history.read_versions(txn, full, stored, limit, max_bytes)
 
 
@@ -210,10 +213,10 @@ def kv_scan(
             continue
         if keys_only:
             record = Record(record.version, record.expires_at_ms, b"")
-        room -= len(key) + len(record.value)
+        room -= len(key) + length_of(record)
         if entries and (room < 0 or len(entries) == limit):
             return ScanPage(entries, more=True, end=end)
-        entries.append((key, record))
+        entries.append((key, whole(txn, record)))
         end = key
     return ScanPage(entries, more=False)
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv import json_path, keyspace
+from cluster.primitives.kv.chunks import is_collection, length_of, whole
 from cluster.primitives.kv.json_path import JsonError
 from flo.wire.status import Reason
 
@@ -30,7 +31,7 @@ def json_get(record: Record | None, path: bytes) -> Result:
         steps = json_path.parse_path(path)
         if record is None:
             return _NOT_FOUND
-        if record.head:
+        if is_collection(record):
             return kv.IS_COLLECTION
         part = json_path.get(json_path.without_mark(record.value), steps)
     except JsonError as error:
@@ -44,7 +45,7 @@ def json_set(context: Context, command: JsonSetCommand) -> Result:
     full = namespace + b"\x00" + key
     stored = keyspace.get(context.txn, full)
     record = kv.live(stored, context.stamp_ms)
-    if record is not None and record.head:
+    if record is not None and is_collection(record):
         return kv.IS_COLLECTION
     try:
         steps = json_path.parse_path(path, quotes=context.level >= _QUOTES_LEVEL)
@@ -60,7 +61,7 @@ def json_set(context: Context, command: JsonSetCommand) -> Result:
             value = changed
     except JsonError as error:
         return error.result
-    old_bytes = 0 if record is None else len(record.value)
+    old_bytes = 0 if record is None else length_of(record)
     # If the limit was lowered, a document above it may still shrink.
     if len(value) > max(bytes_max, old_bytes):
         text = f"the document would have {len(value)} bytes: at most {bytes_max}"
@@ -79,7 +80,7 @@ def json_delete(context: Context, command: JsonDeleteCommand) -> Result:
         steps = json_path.parse_path(path, quotes=context.level >= _QUOTES_LEVEL)
         if record is None:
             return _NOT_FOUND
-        if record.head:
+        if is_collection(record):
             return kv.IS_COLLECTION
         if not steps:
             kv.remove(context, full, record)
@@ -93,5 +94,5 @@ def json_delete(context: Context, command: JsonDeleteCommand) -> Result:
 
 
 def _document(context: Context, record: Record) -> bytes:
-    value = record.value
+    value = whole(context.txn, record).value
     return json_path.without_mark(value) if context.level >= _QUOTES_LEVEL else value

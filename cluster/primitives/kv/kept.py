@@ -35,7 +35,9 @@ HASH: Final = 3
 SET: Final = 4
 LIST: Final = 5
 STREAM: Final = 6
-"""Kinds of keys that Redis clients write; all above `STRING` are collections. Other keys have 0."""
+CHUNKED: Final = 7
+"""Kinds of keys that Redis clients write. All above `STRING` have a head: the collections, and a
+large string (see `chunks`). Other keys have 0."""
 
 _LARGE: Final = Struct("<Q")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, cast
 
+from cluster.primitives.kv.chunks import is_collection, length_of, whole
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history, kv_scan
 from cluster.primitives.kv.documents import json_get
 from cluster.primitives.kv.kept import COUNTER
@@ -46,8 +47,14 @@ def get(view: View, args: Sequence[object]) -> Result:
     if record is None:
         return (Reason.NOT_FOUND,)
     if record.head:
-        return IS_COLLECTION
+        return _get_with_head(view, record)
     return 0, marked(record.version, counter=record.counter), record.value
+
+
+def _get_with_head(view: View, record: Record) -> Result:
+    if is_collection(record):
+        return IS_COLLECTION
+    return 0, record.version, whole(view.txn, record).value
 
 
 def wait_get(view: View, args: Sequence[object]) -> Result:
@@ -64,7 +71,7 @@ def wait_get(view: View, args: Sequence[object]) -> Result:
     if record is None or (for_change and record.version <= before):
         return (EMPTY,)
     if record.head:
-        return IS_COLLECTION
+        return _get_with_head(view, record)
     return 0, marked(record.version, counter=record.counter), record.value
 
 
@@ -89,13 +96,14 @@ def mget(view: View, args: Sequence[object]) -> Result:
     found: list[tuple[bool, int, bytes]] = []
     for key in cast(Sequence[bytes], args[1]):
         record = find(view, namespace, key)
-        if record is None or record.head:
+        if record is None or is_collection(record):
             found.append((False, 0, b""))
             continue
-        room -= len(record.value)
+        room -= length_of(record)
         if room < 0 and found:
             break
-        found.append((True, marked(record.version, counter=record.counter), record.value))
+        value = whole(view.txn, record).value
+        found.append((True, marked(record.version, counter=record.counter), value))
     return 0, found
 
 
@@ -115,7 +123,8 @@ def history(view: View, args: Sequence[object]) -> Result:
 def read_json(view: View, args: Sequence[object]) -> Result:
     """`(0, version, part)`"""
     namespace, key, path = cast("tuple[bytes, bytes, bytes]", tuple(args))
-    return json_get(find(view, namespace, key), path)
+    record = find(view, namespace, key)
+    return json_get(None if record is None else whole(view.txn, record), path)
 
 
 def scan(view: View, args: Sequence[object]) -> Result:

@@ -19,6 +19,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
 from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.chunks import length_of, whole
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.queries import marked
 from cluster.state.commands import EMPTY
@@ -111,7 +112,7 @@ def _look_at_key(view: View, asked: _Watch, before: Place) -> list[Change]:
     record = _find(view, full)
     if record is not None:
         is_known = record.version <= before.written <= recent.last
-        return [] if is_known else [_written(asked.prefix, record)]
+        return [] if is_known else [_written(view, asked.prefix, record)]
     if before.listed is not None:
         return []
     if recent.gone.floor <= before.gone <= recent.last:
@@ -171,8 +172,8 @@ def _read_recent(
         if record is None:
             changes.append((full[skip:], at, None))
         elif full not in gone or record.version == at:
-            changes.append(_written(full[skip:], record))
-            room -= len(record.value)
+            changes.append(_written(view, full[skip:], record))
+            room -= length_of(record)
         room -= len(full)
     last = recent.last
     return changes, place._replace(gone=last, written=last if follows else place.written), room
@@ -191,15 +192,15 @@ def _read_on(
         if rows == ROWS_MAX or room <= 0:
             return changes, listed
         listed = full[skip:]
-        room -= len(full) + len(record.value)
+        room -= len(full) + length_of(record)
         if record.version > place.since and live(record, view.stamp_ms) is not None:
             view.check_time(record.expires_at_ms)
-            changes.append(_written(listed, record))
+            changes.append(_written(view, listed, record))
     return changes, None
 
 
-def _written(key: bytes, record: Record) -> Change:
-    return key, marked(record.version, counter=record.counter), record.value
+def _written(view: View, key: bytes, record: Record) -> Change:
+    return key, marked(record.version, counter=record.counter), whole(view.txn, record).value
 
 
 def _find(view: View, full: bytes) -> Record | None:

@@ -10,6 +10,7 @@ from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis.command import Command
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import SYNTAX, ZERO, CommandError, array, integer, null
+from cluster.primitives.redis.string_parts import StringParts
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -62,18 +63,18 @@ class _Field(NamedTuple):
         return new if least <= new <= most else None
 
 
-def _bits_at(value: bytes | bytearray, offset: int, width: int) -> int:
+def _bits_at(value: StringParts, offset: int, width: int) -> int:
     """Bits beyond the value are 0."""
     start, end = offset >> 3, (offset + width + 7) >> 3
-    number = int.from_bytes(value[start:end].ljust(end - start, b"\x00"), "big")
+    number = int.from_bytes(value.read(start, end), "big")
     return number >> (-(offset + width) & 7) & (1 << width) - 1
 
 
-def _flip(value: bytearray, offset: int, width: int, bits: int) -> None:
+def _flip(value: StringParts, offset: int, width: int, bits: int) -> None:
     """Inverts those bits of a field that are set in `bits`."""
     start, end = offset >> 3, (offset + width + 7) >> 3
-    number = int.from_bytes(value[start:end], "big") ^ bits << (-(offset + width) & 7)
-    value[start:end] = number.to_bytes(end - start, "big")
+    number = int.from_bytes(value.read(start, end), "big") ^ bits << (-(offset + width) & 7)
+    value.write(start, number.to_bytes(end - start, "big"))
 
 
 def _offset(text: bytes, unit: int = 1) -> int:
@@ -87,33 +88,20 @@ def _value(record: Record | None) -> bytes:
     return b"" if record is None else record.value
 
 
-def _widened(db: Database, value: bytes, bits: int) -> bytearray:
-    """A copy with at least so many bits."""
-    nbytes = (bits + 7) >> 3
-    db.check_value(nbytes)
-    return bytearray(value.ljust(nbytes, b"\x00"))
-
-
-def _save(db: Database, key: bytes, record: Record | None, value: bytearray) -> None:
-    db.put(key, bytes(value), 0 if record is None else record.expires_at_ms)
-
-
 def _getbit(db: Database, words: Words) -> bytes:
     offset = _offset(words[2])
-    return integer(_bits_at(_value(db.string(words[1])), offset, 1))
+    return integer(_bits_at(StringParts(db, words[1]), offset, 1))
 
 
 def _setbit(db: Database, words: Words) -> bytes:
     offset, bit = _offset(words[2]), to_int(words[3], _BAD_BIT)
     if bit not in (0, 1):
         raise CommandError(_BAD_BIT)
-    record = db.string(words[1])
-    value = _value(record)
+    value = StringParts(db, words[1])
     old = _bits_at(value, offset, 1)
-    if old != bit or offset >> 3 >= len(value):
-        changed = _widened(db, value, offset + 1)
-        _flip(changed, offset, 1, old ^ bit)
-        _save(db, words[1], record, changed)
+    if old != bit or offset >> 3 >= value.length:
+        _flip(value, offset, 1, old ^ bit)
+        value.save()
     return integer(old)
 
 
@@ -125,33 +113,33 @@ def _unit(words: Words) -> int:
     return 8 if unit == b"BYTE" else 1
 
 
-def _span(value: bytes, first: int, last: int, unit: int) -> tuple[int, int]:
+def _span(value: StringParts, first: int, last: int, unit: int) -> tuple[int, int]:
     """The first bit of a range of indexes, and the one after it."""
-    size = len(value) * 8 // unit
+    size = value.length * 8 // unit
     first = max(0, first + size) if first < 0 else first
     last = max(0, last + size) if last < 0 else last
     return first * unit, min(last + 1, size) * unit
 
 
-def _block(db: Database, value: bytes, start: int, end: int) -> int:
+def _block(db: Database, value: StringParts, start: int, end: int) -> int:
     """The bits from `start` on and before `end`, as a number."""
     db.spend(0, (end - start) >> 3)
     return _bits_at(value, start, end - start)
 
 
 def _bitcount(db: Database, words: Words) -> bytes:
-    record = db.string(words[1])
-    if record is None:
+    value = StringParts(db, words[1])
+    if value.record is None:
         return ZERO
     if len(words) not in (2, 4, 5):
         raise CommandError(SYNTAX)
     first, last = (to_int(words[2]), to_int(words[3])) if len(words) > 2 else (0, -1)
     if last < first < 0:
         return ZERO
-    start, end = _span(record.value, first, last, _unit(words[4:]))
+    start, end = _span(value, first, last, _unit(words[4:]))
     count = 0
     for at in range(start, end, 8 * _BLOCK_BYTES):
-        count += _block(db, record.value, at, min(at + 8 * _BLOCK_BYTES, end)).bit_count()
+        count += _block(db, value, at, min(at + 8 * _BLOCK_BYTES, end)).bit_count()
     return integer(count)
 
 
@@ -159,17 +147,17 @@ def _bitpos(db: Database, words: Words) -> bytes:
     bit = to_int(words[2])
     if bit not in (0, 1):
         raise CommandError("ERR The bit argument must be 1 or 0.")
-    record = db.string(words[1])
-    if record is None:
+    value = StringParts(db, words[1])
+    if value.record is None:
         return integer(-bit)
     if len(words) > 6:
         raise CommandError(SYNTAX)
     first, unit = to_int(words[3]) if len(words) > 3 else 0, _unit(words[5:])
     has_end = len(words) > 4
-    start, end = _span(record.value, first, to_int(words[4]) if has_end else -1, unit)
+    start, end = _span(value, first, to_int(words[4]) if has_end else -1, unit)
     for at in range(start, end, 8 * _BLOCK_BYTES):
         stop = min(at + 8 * _BLOCK_BYTES, end)
-        bits = _block(db, record.value, at, stop)
+        bits = _block(db, value, at, stop)
         wanted = bits if bit else bits ^ (1 << stop - at) - 1
         if wanted:
             return integer(stop - wanted.bit_length())
@@ -236,28 +224,27 @@ def _bitfield(db: Database, words: Words) -> bytes:
     bits = max(ends, default=0)
     if bits and words[0].upper() == b"BITFIELD_RO":
         raise CommandError("ERR BITFIELD_RO only supports the GET subcommand")
-    record = db.string(words[1])
-    value = _value(record)
+    value = StringParts(db, words[1])
     if not bits:
         return array([integer(_number_in(value, field)) for field in db.each(fields)])
-    changed, replies = _widened(db, value, bits), list[bytes]()
-    is_changed = len(changed) > len(value)
+    is_changed, replies = bits > 8 * value.length, list[bytes]()
+    value.extend((bits + 7) >> 3)
     for field in db.each(fields):
-        old = _number_in(changed, field)
+        old = _number_in(value, field)
         new = old if field.operation == b"GET" else field.result(old)
         if new is None:
             replies.append(null(db.resp3))
             continue
         if new != old:
-            _flip(changed, field.offset, field.width, (old ^ new) & (1 << field.width) - 1)
+            _flip(value, field.offset, field.width, (old ^ new) & (1 << field.width) - 1)
             is_changed = True
         replies.append(integer(new if field.operation == b"INCRBY" else old))
     if is_changed:
-        _save(db, words[1], record, changed)
+        value.save()
     return array(replies)
 
 
-def _number_in(value: bytes | bytearray, field: _Field) -> int:
+def _number_in(value: StringParts, field: _Field) -> int:
     return field.number_of(_bits_at(value, field.offset, field.width))
 
 

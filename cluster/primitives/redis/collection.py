@@ -6,7 +6,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.databases import ID_BYTES
-from cluster.primitives.kv.kept import HASH, LIST, SET, STREAM, STRING, ZSET
+from cluster.primitives.kv.kept import CHUNKED, HASH, LIST, SET, STREAM, STRING, ZSET
 from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError
 from cluster.state.checksum import seal, unseal
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 TYPE_NAMES: Final = {
     0: b"string",
     STRING: b"string",
+    CHUNKED: b"string",
     ZSET: b"zset",
     HASH: b"hash",
     SET: b"set",

@@ -5,11 +5,12 @@ from __future__ import annotations
 from itertools import count
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from cluster.levels import FIRST, LARGE_REDIS
+from cluster.levels import CHUNKED_STRINGS, FIRST, LARGE_REDIS
+from cluster.primitives.kv import chunks, keyspace
 from cluster.primitives.kv import commands as kv
-from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.chunks import CHUNK_BYTES, WHOLE_BYTES_MAX
 from cluster.primitives.kv.databases import ID_BYTES
-from cluster.primitives.kv.kept import STRING
+from cluster.primitives.kv.kept import CHUNKED, STRING
 from cluster.primitives.kv.traces import may_have_lived
 from cluster.primitives.redis import replies
 from cluster.primitives.redis.dice import Dice
@@ -46,6 +47,7 @@ class Database:
     limits hold only in a transaction, which can be undone."""
 
     __slots__ = (
+        "_changed_chunks",
         "_has_written",
         "_is_held",
         "_last_full",
@@ -115,6 +117,7 @@ class Database:
         """False if the database has no mark of a flush, which spares each key a read."""
         self.may_hold = False
         """See `put_head`. Whoever sets it calls `settle` before anything else reads the keys."""
+        self._changed_chunks: set[bytes] | None = None
         self._is_held = False
         self._stamp_ms = stamp_ms
         self.context: Context | None = None
@@ -167,6 +170,14 @@ class Database:
             is_many = self.elements > limits.elements
             raise TooMuchError(limits.too_many if is_many else limits.too_many_bytes)
 
+    def spend_on_chunk(self, row: bytes) -> None:
+        """A chunk counts as written once in a request, as only its last content takes memory."""
+        if self._changed_chunks is None:
+            self._changed_chunks = set()
+        if row not in self._changed_chunks:
+            self._changed_chunks.add(row)
+            self.spend(0, WRITE_COST * CHUNK_BYTES)
+
     def step(self, count: int = 1) -> None:
         """Notes steps of a loop that no limit counts. Like `spend`, it may rest."""
         self.rests.step(count)
@@ -214,9 +225,31 @@ class Database:
 
     def string(self, key: bytes) -> Record | None:
         record = self.find(key)
-        if record is not None and record.head:
+        if record is None or not record.head:
+            return record
+        if record.kind != CHUNKED:
             raise CommandError(WRONG_TYPE)
-        return record
+        return self.whole(record)
+
+    def whole(self, record: Record) -> Record:
+        """See `chunks.whole`."""
+        if record.kind != CHUNKED:
+            return record
+        self.spend(0, chunks.length_of(record))
+        return chunks.whole(self.txn, record, self.rests)
+
+    def may_chunk(self, old: Record | None, nbytes: int, whole_max: int) -> bool:
+        """Whether a string of this length is stored in chunks. Those have no history, so in a
+        spread namespace neither it nor the `old` value may fit in that."""
+        if nbytes <= whole_max or self.level < CHUNKED_STRINGS or self.context is None:
+            return False
+        if self.is_tagged:
+            return True
+        bound = self.context.bounds.limit_of(self.prefix)
+        if bound is None:
+            return False
+        bound = max(bound, WHOLE_BYTES_MAX)
+        return nbytes > bound and (old is None or old.kind > 0 or len(old.value) > bound)
 
     def put(
         self,
@@ -239,6 +272,8 @@ class Database:
             self.spend(0, 0)
         if kind <= STRING:  # Other namespaces keep the history that they are set to.
             kind = STRING if self.is_tagged else 0
+            if len(value) > WHOLE_BYTES_MAX and self.may_chunk(stored, len(value), WHOLE_BYTES_MAX):
+                kind, value = CHUNKED, chunks.write(context, stored, value, self.rests).head()
         else:
             note_growth(context, kind, full, gained)
         if self._is_held:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.kv.chunks import is_collection
 from cluster.primitives.kv.kept import HASH, LIST, SET, STREAM, ZSET
 from cluster.primitives.redis.collection import TYPE_NAMES, Collection
 from cluster.primitives.redis.command import ALL_KEYS, TWO_KEYS, Command
@@ -99,10 +100,10 @@ def _copy(db: Database, words: Words) -> bytes:
         return ZERO
     if record.kind == STREAM:
         copy_stream(db, source, target, record.expires_at_ms)
-    elif record.head:
+    elif is_collection(record):
         Collection(db, source, record.kind, record).copy_to(target)
     else:
-        db.put_like(target, record, record.expires_at_ms)
+        db.put_like(target, db.whole(record), record.expires_at_ms)
     return ONE
 
 

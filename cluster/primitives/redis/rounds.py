@@ -81,6 +81,7 @@ class Round:
         context.txn = Overlay(txn, context.rests)
         context.stamp_ms = max(stamp_ms, applied.stamp_ms)
         context.level = applied.level
+        context.bounds = applied.bounds
         context.revision = applied.revision
         context.is_sweeping = applied.is_sweeping
         context.last_id = applied.last_id

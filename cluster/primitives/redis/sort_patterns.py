@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cluster.primitives.kv.chunks import is_collection
 from cluster.primitives.kv.kept import HASH
 from cluster.primitives.redis.command import mistake_in_key
 from cluster.primitives.redis.field_rows import Fields
@@ -45,7 +46,7 @@ class KeyPattern:
         if record is None:
             return None
         if not self._field:
-            return None if record.head else record.value
+            return None if is_collection(record) else db.whole(record).value
         return Fields(db, key, HASH, record).value(self._field) if record.kind == HASH else None
 
 

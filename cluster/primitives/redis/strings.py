@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.kv.chunks import is_collection
 from cluster.primitives.redis.command import ALL_KEYS, KEY_PAIRS, Command
 from cluster.primitives.redis.expiring import UNITS, expire_at, time_from, time_of
 from cluster.primitives.redis.numbers import (
@@ -27,6 +28,7 @@ from cluster.primitives.redis.replies import (
     null,
     wrong_arity,
 )
+from cluster.primitives.redis.string_parts import StringParts
 
 if TYPE_CHECKING:
     from cluster.primitives.kv.keyspace import Record
@@ -95,24 +97,26 @@ def _mget(db: Database, words: Words) -> bytes:
     nbytes = 0
     for key in words[1:]:
         record = db.find(key)
-        items.append(db.value_of(None if record is None or record.head else record))
+        if record is not None and record.head:
+            record = None if is_collection(record) else db.whole(record)
+        items.append(db.value_of(record))
         nbytes += len(items[-1])
         db.check_reply(nbytes)
     return array(items)
 
 
 def _strlen(db: Database, words: Words) -> bytes:
-    return integer(len(_text(db.string(words[1]))))
+    return integer(StringParts(db, words[1]).length)
 
 
 def _getrange(db: Database, words: Words) -> bytes:
     start, end = to_int(words[2]), to_int(words[3])
-    value = _text(db.string(words[1]))
+    value = StringParts(db, words[1])
     if end < start < 0:
         return bulk(b"")
-    start = max(0, start + len(value)) if start < 0 else min(start, len(value))
-    end = max(0, end + len(value)) if end < 0 else min(end, len(value))
-    return bulk(value[start : end + 1])
+    start = max(0, start + value.length) if start < 0 else start
+    end = max(0, end + value.length) if end < 0 else end
+    return bulk(value.read(start, min(end + 1, value.length)))
 
 
 def _set(db: Database, words: Words) -> bytes:
@@ -154,12 +158,13 @@ def _getdel(db: Database, words: Words) -> bytes:
 
 def _getex(db: Database, words: Words) -> bytes:
     options = _Options(words[2:], of_set=False)
-    record = db.string(words[1])
+    record = StringParts(db, words[1]).record
+    found = None if record is None else db.whole(record)
     if record is not None and options.expiry in UNITS:
         expire_at(db, words[1], record, time_of(db, words[0], options.expiry, options.time))
     elif record is not None and options.expiry and record.expires_at_ms:
         db.put_like(words[1], record, 0)
-    return db.value_of(record)
+    return db.value_of(found)
 
 
 def _mset(db: Database, words: Words) -> bytes:
@@ -177,24 +182,21 @@ def _mset(db: Database, words: Words) -> bytes:
 
 
 def _append(db: Database, words: Words) -> bytes:
-    record = db.string(words[1])
-    value = _text(record) + words[2]
-    db.check_value(len(value))
-    _change(db, words[1], record, value)
-    return integer(len(value))
+    value = StringParts(db, words[1])
+    value.write(value.length, words[2])
+    value.save()
+    return integer(value.length)
 
 
 def _setrange(db: Database, words: Words) -> bytes:
     offset, part = to_int(words[2]), words[3]
     if offset < 0:
         raise CommandError("ERR offset is out of range")
-    record = db.string(words[1])
-    value = _text(record)
+    value = StringParts(db, words[1])
     if part:
-        db.check_value(offset + len(part))
-        value = value[:offset].ljust(offset, b"\x00") + part + value[offset + len(part) :]
-        _change(db, words[1], record, value)
-    return integer(len(value))
+        value.write(offset, part)
+        value.save()
+    return integer(value.length)
 
 
 def _incr(db: Database, words: Words) -> bytes:
@@ -225,10 +227,6 @@ def _incrbyfloat(db: Database, words: Words) -> bytes:
     total = add_decimals(value, words[2])
     _change(db, words[1], record, total)
     return bulk(total)
-
-
-def _text(record: Record | None) -> bytes:
-    return b"" if record is None else record.value
 
 
 def _number(record: Record | None) -> bytes:

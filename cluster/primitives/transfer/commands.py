@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.levels import REDIS, RUNS
 from cluster.primitives.kv import history, keyspace
+from cluster.primitives.kv.chunks import split_if_large, whole
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.databases import account
 from cluster.primitives.kv.flushes import database_of
@@ -90,6 +91,7 @@ def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
     version, created_ms, expires_at_ms, value = cast("tuple[int, int, int, bytes]", row[3:7])
     present = live(stored, context.stamp_ms)
     if present is not None:
+        present = whole(context.txn, present)
         if not present.head and (present.created_ms, present.value) == (created_ms, value):
             return THERE
         if not replace:
@@ -104,6 +106,7 @@ def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
     )
     if context.level >= REDIS and not writes and database_of(full):
         record.kind, record.kept = STRING, None
+        split_if_large(context, record)
     old_ms = 0 if stored is None else stored.expires_at_ms
     context.expiry.move(context.txn, full, old_ms=old_ms, new_ms=expires_at_ms)
     account(context, full, stored, record)

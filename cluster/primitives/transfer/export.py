@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
 from cluster.primitives.kv import history, keyspace
+from cluster.primitives.kv.chunks import whole
 from cluster.primitives.kv.commands import live
 from cluster.primitives.objects import object_key, read_object, scan_objects
 from cluster.primitives.queue import dedup
@@ -162,6 +163,7 @@ def _scan_key(
     if live(stored, stamp_ms) is None:
         yield place, None
         return
+    stored = whole(txn, stored)
     if stored.head:
         yield from scan_elements(txn, full, stored, b"")
         return

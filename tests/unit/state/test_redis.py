@@ -221,7 +221,8 @@ def test_the_options_of_set_are_remembered_within_a_limit(bench):
     assert bench("PTTL k", at_ms=600) == 1499, "the time counts from each command"
 
 
-def test_a_pipeline_that_deletes_an_expired_key_ends_where_earlier_releases_end_it(bench):
+def test_a_pipeline_that_deletes_an_expired_key_ends_where_earlier_releases_end_it():
+    bench = RedisBench(level=19)
     # One entry purges only some expired keys, so the record of `k` is still there.
     bench.one(redis(*[f"SET {number} v PX 5" for number in range(200)]))
     bench(["SET", "k", MIB, "PX", 6])
