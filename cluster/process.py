@@ -48,8 +48,7 @@ def run(
     if signals is None:
         with StopSignals() as own:
             return run(config, command, own, notify)
-    # If LMDB reads what a broken disk no longer has, the kernel ends the process: say where.
-    faulthandler.enable()
+    faulthandler.disable()  # `CrashFile` takes it over.
     ignore_write_errors(sys.stdout)
     ignore_write_errors(sys.stderr)
     log_to_stderr()

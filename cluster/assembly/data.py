@@ -38,17 +38,20 @@ from cluster.partition.store_pace import Rest, StorePace
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.storage.checkpoint_file import has_checkpoint
+from cluster.storage.crash_file import CrashFile
 from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path, volume_bytes
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.missing_store import MissingStore
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import DiskSnapshots, SnapshotDamaged
+from cluster.storage.start_check import NODE_BUDGET
 from cluster.storage.trust import (
     distrust,
     is_suspect,
     killed_by,
     move_in,
     opening,
+    set_full_check,
     take_second_kill,
 )
 from cluster.storage.wal import Wal
@@ -97,6 +100,7 @@ class NodeData:
         self._partition_count = count = self.directory.founding.partition_count
         self._paces: dict[int, StorePace] = {}
         self._rest = Rest()
+        self._crash = self._watch_crashes()
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
             self.keyring.keep_in(self._path, lambda: self.directory.level < ACCESS)
@@ -155,6 +159,7 @@ class NodeData:
             self.wal.close()
         if self._storage is not None:
             self._storage.close()
+        self._crash.close()
         self.directory.close()
 
     def note_level(self, level: int) -> None:
@@ -210,6 +215,15 @@ class NodeData:
                     sync_path(folder.parent)
 
         return delete
+
+    def _watch_crashes(self) -> CrashFile:
+        crash = CrashFile(self._path)
+        for number in self.directory.open_partitions:
+            folder = state_folder(self._path, number)
+            if crash.has_crashed or is_suspect(folder):
+                set_full_check(folder, is_needed=True)
+        crash.watch()
+        return crash
 
     def _share_unstored(self) -> None:
         """The control partition is written too rarely to count."""
@@ -344,7 +358,7 @@ class NodeData:
             self._suspect(number, folder)
         damage: CorruptState | None = None
         try:
-            replica = self._open_store(number, None)
+            replica = self._open_store(number, None, checks=True)
         except CorruptState as found:
             damage = found
         if damage is not None:
@@ -377,6 +391,22 @@ class NodeData:
         replica.abandon()
         self._forget_store(number)
         return self._open_store(number, source)
+
+    def _check_pages(self, number: int, store: LmdbStore) -> None:
+        """Raises CorruptState, unless only leaves are damaged and this is the only copy."""
+        share = NODE_BUDGET // max(1, len(self.snapshots) - (CONTROL in self.snapshots))
+        damage = store.check_pages(None if self._crash.has_crashed else share)
+        if damage is None:
+            return
+        try:
+            if not self._is_replaceable(number):
+                self._begin_anew(number)
+        except SnapshotDamaged:
+            logger.error(
+                "%s: %s. There is no intact copy; other rows are served", store.path, damage
+            )
+            return
+        raise CorruptState(damage)
 
     def _check_rebuild(self, number: int, damage: CorruptState) -> None:
         """Raises SnapshotDamaged unless snapshot and log can replace a state with a checkpoint."""
@@ -431,7 +461,9 @@ class NodeData:
             )
         return None
 
-    def _open_store(self, number: int, source: Path | None, *, moves: bool = False) -> Replica:
+    def _open_store(
+        self, number: int, source: Path | None, *, moves: bool = False, checks: bool = False
+    ) -> Replica:
         path = state_folder(self._path, number)
         try:
             with opening(path):
@@ -444,6 +476,8 @@ class NodeData:
                     begin_anew=lambda: self._begin_anew(number),
                 )
                 self._stores[number] = store
+                if checks:
+                    self._check_pages(number, store)
                 machine = new_machine(partition=number, partition_count=self._partition_count)
                 store.read_ahead.member_count = self.config.member_count
                 pace = self._paces[number] = StorePace(

@@ -15,7 +15,7 @@ from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
 from cluster.state.parts import drop_parts, join_parts, stage_part
 from cluster.state.rests import NO_RESTS, Rests
-from cluster.state.store import LATER_TABLES, Table
+from cluster.state.store import LATER_TABLES, Table, verified_reads, verified_writes
 from cluster.storage.lmdb_errors import DISK_ERRORS
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.records import (
@@ -144,7 +144,8 @@ class Replica:
         self._usable = True
         self.failure: Failure | None = None
         """Set by the first exception that an entry has caused, whatever its type."""
-        with store.read() as txn:
+        with store.read() as stored:
+            txn = verified_reads(stored)
             machine.load(txn)
             read_configuration(txn)  # Damage that is found now makes a start rebuild the state.
         self.stored_index = machine.applied_index
@@ -371,7 +372,7 @@ class Replica:
         self._reading.close()
         try:
             with self._store.write() as txn:
-                self._changes.write_to(CountedWrites(txn, self.progress), rests)
+                self._changes.write_to(CountedWrites(verified_writes(txn), self.progress), rests)
         except StoreFull:
             self._changes.move_to(self._begin_read())
             self._usable = True
@@ -482,4 +483,5 @@ class Replica:
     def _begin_read(self) -> ReadTransaction:
         """Opens a read transaction that lasts until the next write to the store."""
         self._reading = ExitStack()
-        return CountedReads(self._reading.enter_context(self._store.read()), self.progress)
+        txn = self._reading.enter_context(self._store.read())
+        return CountedReads(verified_reads(txn), self.progress)

@@ -27,6 +27,13 @@ def unseal(table: Table, key: bytes, stored: bytes) -> bytes:
     return body
 
 
+def is_sealed(key_crc: int, stored: bytes) -> bool:
+    """Whether a stored value matches its checksum, given the CRC of its key."""
+    return len(stored) >= 4 and crc32(stored[4:], key_crc) == (
+        stored[0] | stored[1] << 8 | stored[2] << 16 | stored[3] << 24
+    )
+
+
 def corrupt(table: Table, key: bytes, what: str) -> CorruptState:
     """The error for damage found at a key of a table."""
     return CorruptState(

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 KEY_BYTES_MAX: Final = 500
 """Maximum length of a table key (LMDB's own limit is 511)."""
+PIECE_BYTES: Final = 480
+"""Longer keys of KV continue in LONG; see `cluster.primitives.kv.keyspace`."""
 
 
 class Table(IntEnum):
@@ -122,6 +124,22 @@ class FileTransaction(ReadTransaction):
     @abstractmethod
     def stored_rows(self) -> StoredRows | None:
         """Valid as long as this transaction; None if the structure cannot be checked."""
+
+    @abstractmethod
+    def verified(self) -> WriteTransaction:
+        """See `verified_reads`; it writes only if this transaction does."""
+
+
+def verified_reads(txn: ReadTransaction) -> ReadTransaction:
+    """The same transaction, for sealed rows. Where a damaged row could change a result, such as a
+    miss or the end of a range, it raises `CorruptState`."""
+    return txn.verified() if isinstance(txn, FileTransaction) else txn
+
+
+def verified_writes(txn: WriteTransaction) -> WriteTransaction:
+    """Likewise; it neither replaces a damaged row nor is misled by one."""
+    reads: ReadTransaction = txn
+    return reads.verified() if isinstance(reads, FileTransaction) else txn
 
 
 class Store(Protocol):

@@ -14,6 +14,7 @@ import lmdb
 
 from cluster.state.errors import CorruptState
 from cluster.storage.files import sync_path
+from cluster.storage.lmdb_pages import read_meta
 from flo.wire.crc import crc32
 
 if TYPE_CHECKING:
@@ -81,20 +82,14 @@ def roll_back(data: Path, record: bytes) -> None:
     """Returns a file that is not open to a checkpoint. It needs no sync, as each start repeats it.
     Raises OSError and CorruptState."""
     _, page_bytes, transaction, first, second = _BODY.unpack(record[_CRC_BYTES:])
-    if _is_before(data, transaction):
-        raise CorruptState("the file is older than its checkpoint")
     with data.open("r+b", buffering=0) as file:
+        # If a meta page is unreadable, that may be all that is wrong with the file.
+        found = [read_meta(file.fileno(), offset) for offset in (0, page_bytes)]
+        if all(each is not None and each.transaction < transaction for each in found):
+            raise CorruptState("the file is older than its checkpoint")
         for offset, meta in ((0, first), (page_bytes, second)):
             if os.pread(file.fileno(), _META_BYTES, offset) != meta:
                 os.pwrite(file.fileno(), meta, offset)
-
-
-def _is_before(data: Path, transaction: int) -> bool:
-    try:
-        with _opened(data) as env:
-            return env.info()["last_txnid"] < transaction
-    except lmdb.Error:
-        return False  # The meta pages may be all that is wrong with it.
 
 
 def _opened(data: Path) -> lmdb.Environment:

@@ -16,8 +16,13 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 DAMAGE = (
+    lmdb.BadDbiError,
+    lmdb.BadTxnError,  # What a transaction raises once it has met damage.
     lmdb.CorruptedError,
+    lmdb.CursorFullError,
+    lmdb.IncompatibleError,
     lmdb.InvalidError,
+    lmdb.PageFullError,
     lmdb.PageNotFoundError,
     lmdb.VersionMismatchError,
 )

@@ -68,7 +68,7 @@ def tree_of(record: bytes) -> Tree:
     return Tree(*_TREE.unpack(record))
 
 
-def _read_meta(descriptor: int, offset: int) -> Meta | None:
+def read_meta(descriptor: int, offset: int) -> Meta | None:
     """None for another format, and while a commit overwrites it. Raises OSError."""
     data = os.pread(descriptor, _META.size, offset)
     if len(data) < _META.size or data != os.pread(descriptor, _META.size, offset):
@@ -151,7 +151,7 @@ class PageFile:
         self.page_count = os.fstat(descriptor).st_size // page_bytes
 
     def metas(self) -> list[Meta | None]:
-        return [_read_meta(self._descriptor, offset) for offset in (0, self._page_bytes)]
+        return [read_meta(self._descriptor, offset) for offset in (0, self._page_bytes)]
 
     def page(self, number: int, kind: int, row_flags: int) -> Page:
         return Page(number, self._read(number, 0, self._page_bytes), kind, row_flags)
@@ -166,7 +166,7 @@ class PageFile:
         header: tuple[int, int, int] = _OVERFLOW_HEADER.unpack(self._read(number, 0, _HEADER_BYTES))
         own_number, kind, count = header
         is_short = count * self._page_bytes < _HEADER_BYTES + value_bytes
-        if own_number != number or kind != _OVERFLOW or is_short:
+        if own_number != number or kind != _OVERFLOW or is_short or count > self.page_count:
             raise bad_page(number, "is not the start of its row's value")
         return count
 

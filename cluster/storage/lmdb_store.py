@@ -26,7 +26,8 @@ from cluster.storage.holes import Holes
 from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full, no_address_space
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
 from cluster.storage.pinned_state import PinnedState
-from cluster.storage.trust import Trust
+from cluster.storage.start_check import check_pages
+from cluster.storage.trust import Trust, needs_full_check, outside_lmdb, set_full_check
 from cluster.util.address_space import MORE_ADDRESS_SPACE, map_bytes_for
 from cluster.util.read_ahead import ReadAhead
 from flo._util.system import IS_LINUX
@@ -234,6 +235,18 @@ class LmdbStore:
         for each in self._pinned:
             each.close()
         self._env.close()
+
+    def check_pages(self, budget: int | None) -> str | None:
+        """Before the first read; see `start_check`. Returns damage that is limited to some keys,
+        for which verified transactions then raise. Raises `CorruptState` for other damage."""
+        walk = self._tables.walk(self._env.info()["last_txnid"])
+        if walk is None:
+            return None
+        with outside_lmdb(self.path):
+            damaged = check_pages(walk, None if needs_full_check(self.path) else budget)
+        self._tables.known.damaged = damaged
+        set_full_check(self.path, is_needed=bool(damaged))
+        return f"table {damaged[0].table.name}: {damaged[0].why}" if damaged else None
 
     def read(self) -> AbstractContextManager[LmdbReadTransaction]:
         """The last committed state; all reads until the next commit share one LMDB transaction."""

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import lmdb
 
-from cluster.state.store import FileTransaction, StoredRows, Table
+from cluster.state.store import FileTransaction, StoredRows, Table, WriteTransaction
 from cluster.storage.lmdb_pages import PageFile, tree_of
 from cluster.storage.lmdb_trees import NAMES, PageRows, Walk
+from cluster.storage.verified_table import Known, VerifiedTable
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -22,10 +24,11 @@ class Tables:
     alone that they do not know.
     """
 
-    __slots__ = ("databases", "env")
+    __slots__ = ("databases", "env", "known")
 
     def __init__(self, env: lmdb.Environment) -> None:
         self.env = env
+        self.known = Known()
         walk = self.walk(env.info()["last_txnid"])
         if walk is not None:
             walk.tables()  # Before LMDB reads them.
@@ -68,7 +71,7 @@ class Tables:
 
 
 class LmdbReadTransaction(FileTransaction):
-    """Reads one state."""
+    """Reads one state as LMDB gives it."""
 
     __slots__ = ("_cursors", "_databases", "_tables", "_txn")
 
@@ -110,6 +113,15 @@ class LmdbReadTransaction(FileTransaction):
         # Later commits have overwritten the meta page.
         return PageRows(walk, {name: tree_of(record) for name, record in self._txn.cursor()})
 
+    def verified(self) -> WriteTransaction:
+        return _Verified(self)
+
+    def verified_table(self, table: Table) -> VerifiedTable | None:
+        database = self._databases[table]
+        if database is None:
+            return None
+        return VerifiedTable(table, self, partial(self._txn.cursor, database), self._tables.known)
+
     def _open_cursor(self, table: Table) -> lmdb.Cursor[bytes]:
         database = self._databases[table]
         assert database is not None, "tables are created before a write begins"
@@ -137,3 +149,47 @@ class LmdbWriteTransaction(LmdbReadTransaction):
     def delete(self, table: Table, key: bytes) -> bool:
         cursor = self._cursors[table] or self._open_cursor(table)
         return cursor.set_key(key) and cursor.delete()
+
+
+class _Verified(WriteTransaction):
+    """See `cluster.state.store.verified_reads`."""
+
+    __slots__ = ("_opened", "_txn")
+
+    def __init__(self, txn: LmdbReadTransaction) -> None:
+        self._txn = txn
+        self._opened: list[VerifiedTable | None] = [None] * len(NAMES)
+
+    def get(self, table: Table, key: bytes) -> bytes | None:
+        number: int = table
+        opened = self._opened[number] or self._open(table)
+        return None if opened is None else opened.get(key)
+
+    def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        opened = self._opened[table] or self._open(table)
+        return iter(()) if opened is None else opened.scan(start)
+
+    def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        opened = self._opened[table] or self._open(table)
+        return iter(()) if opened is None else opened.scan_back(start)
+
+    def put(self, table: Table, key: bytes, value: bytes) -> None:
+        self._writable(table).put_all([(key, value)])
+
+    def insert(self, table: Table, key: bytes, value: bytes) -> None:
+        self._writable(table).put_all([(key, value)])
+
+    def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        self._writable(table).put_all(list(rows))
+
+    def delete(self, table: Table, key: bytes) -> bool:
+        return self._writable(table).delete(key)
+
+    def _writable(self, table: Table) -> VerifiedTable:
+        opened = self._opened[table] or self._open(table)
+        assert opened is not None, "tables are created before a write begins"
+        return opened
+
+    def _open(self, table: Table) -> VerifiedTable | None:
+        opened = self._opened[table] = self._txn.verified_table(table)
+        return opened

@@ -96,24 +96,28 @@ class Walk:
                 _to_byte_order(leaf)
             _check_order(number, leaf.keys, low, high)
             rows += len(leaf.keys)
-            for position, first in leaf.large.items():
-                count = self.file.overflow_pages(first, leaf.sizes[position])
-                overflows += count
-                for each in range(first, first + count):
-                    self.use(each)
+            for each in self.overflows(leaf):
+                overflows += 1
+                self.use(each)
             yield leaf
-        if rows != tree.rows or overflows != tree.overflows:
-            raise CorruptState(
-                f"{rows} rows and {overflows} overflow pages were found, of {tree.rows} and"
-                f" {tree.overflows}"
-            )
+        check_counts(tree, rows, overflows)
 
     def leaves_from(self, tree: Tree, start: bytes) -> Iterator[Page]:
         """May be called many times, and counts nothing."""
         for number, low, high in self.places(tree, start):
-            leaf = self._page(number, LEAF)
-            _check_order(number, leaf.keys, low, high)
-            yield leaf
+            yield self.leaf(number, low, high)
+
+    def leaf(self, number: int, low: bytes, high: bytes) -> Page:
+        leaf = self._page(number, LEAF)
+        _check_order(number, leaf.keys, low, high)
+        return leaf
+
+    def overflows(self, leaf: Page) -> list[int]:
+        """The pages of its large values."""
+        numbers: list[int] = []
+        for position, first in leaf.large.items():
+            numbers += range(first, first + self.file.overflow_pages(first, leaf.sizes[position]))
+        return numbers
 
     def places(
         self, tree: Tree, start: bytes | None, *, is_free_list: bool = False
@@ -175,6 +179,14 @@ class PageRows(StoredRows):
 
     def check_free_space(self) -> None:
         self._walk.check_free_list(list(self._tables.values()))
+
+
+def check_counts(tree: Tree, rows: int, overflows: int) -> None:
+    if rows != tree.rows or overflows != tree.overflows:
+        raise CorruptState(
+            f"{rows} rows and {overflows} overflow pages were found, of {tree.rows} and"
+            f" {tree.overflows}"
+        )
 
 
 def _check_record(tree: Tree, flags: int) -> None:

@@ -32,6 +32,7 @@ _log = logging.getLogger(__name__)
 
 _BOOT, _CLEAN, _OPENING = "boot", "clean", "opening"
 _OPENING_AGAIN, _SUSPECT = "opening-again", "suspect"
+_UNCHECKED = "unchecked"
 _DATA, _LOCK = "data.mdb", "lock.mdb"
 
 
@@ -50,6 +51,19 @@ def forget_boot(folder: Path) -> None:
 def is_suspect(folder: Path) -> bool:
     """Whether damage or a failure of the disk was seen in content that has a checkpoint."""
     return (folder / _SUSPECT).exists()
+
+
+def needs_full_check(folder: Path) -> bool:
+    return (folder / _UNCHECKED).exists()
+
+
+def set_full_check(folder: Path, *, is_needed: bool) -> None:
+    """Whether every start has to check all pages, until one finds them intact."""
+    with suppress(OSError):
+        if is_needed:
+            (folder / _UNCHECKED).touch()
+        else:
+            (folder / _UNCHECKED).unlink()
 
 
 def move_in(folder: Path, snapshot: Path) -> None:
@@ -93,6 +107,18 @@ def opening(folder: Path) -> Generator[None]:
         for name in (_OPENING, _OPENING_AGAIN):
             with suppress(OSError):
                 (folder / name).unlink()
+
+
+@contextmanager
+def outside_lmdb(folder: Path) -> Generator[None]:
+    """A long part of `opening` in which damage cannot end the process."""
+    marks = [folder / name for name in (_OPENING, _OPENING_AGAIN) if (folder / name).exists()]
+    for mark in marks:
+        mark.unlink()
+    yield
+    for mark in marks:
+        with suppress(OSError):
+            mark.touch()
 
 
 class Trust:
@@ -208,7 +234,7 @@ class Trust:
 
     def _read_boot(self) -> str | None:
         try:
-            return self._boot.read_text()
+            return self._boot.read_text(errors="replace")
         except FileNotFoundError:
             return None
 
@@ -221,7 +247,7 @@ def _create(folder: Path) -> None:
 
 def _remove_content(folder: Path) -> None:
     distrust(folder)
-    for name in (_DATA, _LOCK):
+    for name in (_DATA, _LOCK, _UNCHECKED):
         (folder / name).unlink(missing_ok=True)
     sync_path(folder)
 

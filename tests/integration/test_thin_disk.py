@@ -69,8 +69,9 @@ async def test_state_whose_file_was_cut_short_ends_the_node_once(tmp_path: Path)
         assert cluster.processes[1].wait(60) == -signal.SIGBUS
         cluster.kill(1)  # Closes what belonged to it.
         log = cluster.directory / "node-1.log"
-        assert "Bus error" in log.read_text(), "it says why"
+        assert b"Bus error" in (cluster.directory / "node-1" / "crash").read_bytes()
         cluster.start(1)
+        assert "Bus error" in log.read_text(), "it says why"
         assert "the disk has lost some" in log.read_text()
         async with FloClient(cluster.endpoints) as client:
             for number in range(10):

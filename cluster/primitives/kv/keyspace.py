@@ -26,6 +26,7 @@ from cluster.primitives.kv.kept import (
     add_marks,
     take_marks,
 )
+from cluster.state import store
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
 from flo.wire.crc import crc32
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
     from cluster.primitives.kv.kept import Kept
     from cluster.state.store import ReadTransaction, WriteTransaction
 
-PIECE_BYTES: Final = 480
+PIECE_BYTES: Final = store.PIECE_BYTES
 
 # checksum (see `seal`), version, expires_at_ms, created_ms, writes with marks (see `kept`); the
 # value follows

@@ -241,8 +241,8 @@ class TestDamage:
         bench = Bench(store)
         bench.run(put(b"a", b"1"))
         bench.restart()
-        with store.read() as txn:
-            txn._cursors = [Damaged()] * len(Table)
+        bench.get(b"a")
+        bench.replica._changes._below._reads._opened[Table.KV]._cursor = Damaged()
         with pytest.raises(CorruptState, match="for this test"):
             bench.get(b"a")
         with pytest.raises(CorruptState, match="for this test"):

@@ -1,0 +1,64 @@
+"""The file `crash` of a data directory, which tells a crash (SIGSEGV, SIGBUS, abort) from a kill.
+
+LMDB may crash on a damaged page, so the start after a crash checks all pages. `faulthandler` writes
+the stack to this file. A process has only one such handler: if an application or another embedded
+node has it, every second unclean end in a row counts as a crash.
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import logging
+import os
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+_log = logging.getLogger(__name__)
+
+NAME: Final = "crash"
+_BYTES: Final = 4096
+"""Written in advance, as zeros, so that a full disk has room for a stack."""
+_UNWATCHED: Final = b"\x01"
+_UNWATCHED_AGAIN: Final = b"no stack was recorded; the node has ended twice without a clean stop"
+
+
+class CrashFile:
+    """Not synced: it only has to outlive the process. Without it a node runs all the same."""
+
+    def __init__(self, data_dir: Path) -> None:
+        self._path = data_dir / NAME
+        self._descriptor: int | None = None
+        self._has_handler = False
+        self._found = b""
+        with suppress(OSError), self._path.open("rb") as file:
+            self._found = file.read(16 * _BYTES).strip(b"\x00")
+        self.has_crashed = self._found not in (b"", _UNWATCHED)
+        if self.has_crashed:
+            lines = [ascii(line)[2:-1] for line in self._found.splitlines()]
+            _log.error("the last run crashed, so all states are checked: %s", "\n".join(lines))
+
+    def watch(self) -> None:
+        """Forgets the last run, and records how this one ends."""
+        mark = b""
+        if faulthandler.is_enabled():
+            mark = _UNWATCHED_AGAIN if self._found == _UNWATCHED else _UNWATCHED
+        with suppress(OSError):
+            self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600)
+            os.pwrite(self._descriptor, mark.ljust(_BYTES, b"\x00"), 0)
+            os.ftruncate(self._descriptor, _BYTES)
+            if not mark:
+                faulthandler.enable(self._descriptor)
+                self._has_handler = True
+
+    def close(self) -> None:
+        if self._descriptor is None:
+            return
+        if self._has_handler:
+            faulthandler.disable()
+        os.close(self._descriptor)
+        self._descriptor = None
+        with suppress(OSError):
+            self._path.unlink()

@@ -1,0 +1,234 @@
+"""Reads and writes of one table that a damaged key cannot mislead.
+
+A search ends between two adjacent rows. If both match their checksums and the key sorts between
+them, the key does not exist, and that is where it belongs. A damaged key that hides a row or
+misleads the search is one of the two; a damaged key of a branch leads to two that do not enclose
+the key.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from cluster.state.checksum import corrupt, is_sealed
+from cluster.state.store import PIECE_BYTES, Table
+from cluster.storage.lmdb_trees import END
+from cluster.storage.long_rows import LongRows
+from flo.wire.crc import crc32
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    import lmdb
+
+    from cluster.state.errors import CorruptState
+    from cluster.state.store import ReadTransaction
+
+LARGE_BYTES: Final = 16 << 10
+_LARGE_ROWS_MAX: Final = 4096
+
+
+class DamagedRange(NamedTuple):
+    """Keys from `low` up to `high` (exclusive) for which LMDB must not be asked."""
+
+    table: Table
+    low: bytes
+    high: bytes
+    why: str
+
+
+class Known:
+    """What the transactions of one store have in common."""
+
+    def __init__(self) -> None:
+        self.long_rows = LongRows()
+        self.large: list[set[bytes]] = [set() for _ in Table]
+        """Keys with a large value that has matched its checksum, by table."""
+        self.damaged: list[DamagedRange] = []
+
+
+class VerifiedTable:
+    """Belongs to one transaction, `txn`. All methods raise `CorruptState`."""
+
+    def __init__(
+        self,
+        table: Table,
+        txn: ReadTransaction,
+        new_cursor: Callable[[], lmdb.Cursor[bytes]],
+        known: Known,
+    ) -> None:
+        self._table = table
+        self._is_kv = table == Table.KV
+        self._is_long = table == Table.LONG
+        self._txn = txn
+        self._new_cursor = new_cursor
+        self._cursor = new_cursor()
+        self._long_rows = known.long_rows
+        self._large = known.large[table]
+        self._damaged = [each for each in known.damaged if each.table == table]
+        self._low = self._high = b""
+        """The last gap that was verified: there is no row between these keys."""
+
+    def get(self, key: bytes) -> bytes | None:
+        if self._damaged:
+            self._avoid_damage(key)
+        value: bytes | None = self._cursor.get(key)
+        if value is None:
+            if not self._low < key < self._high and self._seek(key):
+                raise self._disorder(key)
+        elif not self._is_kv or len(key) == PIECE_BYTES:  # `keyspace` verifies each record.
+            self._verify(key, value, key)
+        return value
+
+    def scan(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        if self._damaged:
+            self._avoid_damage(start)
+        cursor, last = self._new_cursor(), b""
+        is_placed = cursor.set_range(start)
+        if not is_placed or cursor.key() != start:
+            if cursor.prev() if is_placed else cursor.last():
+                last = self._neighbour(cursor, start, -1)
+                is_placed = cursor.next()
+            else:
+                is_placed = cursor.first()
+        if is_placed:
+            rows: Iterator[tuple[bytes, bytes]] = cursor.iternext()
+            for key, value in rows:
+                if key <= last or key < start:
+                    raise self._disorder(key)
+                self._verify_scanned(key, value, start, 1)
+                last = key
+                yield key, value
+
+    def scan_back(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        if self._damaged:
+            self._avoid_damage(start)
+        cursor, last = self._new_cursor(), start + b"\x00"
+        is_placed = cursor.set_range(last)
+        if is_placed:
+            self._neighbour(cursor, start, 1)
+        if cursor.prev() if is_placed else cursor.last():
+            rows: Iterator[tuple[bytes, bytes]] = cursor.iterprev()
+            for key, value in rows:
+                if key >= last:
+                    raise self._disorder(key)
+                self._verify_scanned(key, value, start, -1)
+                last = key
+                yield key, value
+
+    def put_all(self, rows: list[tuple[bytes, bytes]]) -> None:
+        """Ascending rows that fall into one gap share its verification."""
+        cursor, at, count = self._cursor, 0, len(rows)
+        while at < count:
+            key, value = rows[at]
+            if self._damaged:
+                self._avoid_damage(key)
+            end = at + 1
+            if not self._seek(key):
+                while end < count and self._high > rows[end][0] > rows[end - 1][0]:
+                    end += 1
+            if end == at + 1:
+                cursor.put(key, value)
+            else:
+                self._fill_gap(rows[at:end])
+            self._high, at = b"", end
+        for key, value in rows:
+            if len(key) >= PIECE_BYTES:
+                self._long_rows.note(self._table, key, value)
+
+    def delete(self, key: bytes) -> bool:
+        if self._damaged:
+            self._avoid_damage(key)
+        if not self._seek(key):
+            return False
+        self._large.discard(key)
+        try:
+            return self._cursor.delete()
+        except SystemError as error:  # How the module reports an error about the following row.
+            raise corrupt(self._table, key, str(error.__cause__)) from error
+
+    def _seek(self, key: bytes) -> bool:
+        """Whether the key exists; the cursor is then at its row. Verifies the row or the gap."""
+        cursor, high = self._cursor, END
+        if cursor.set_range(key):
+            high = cursor.key()
+            if high == key:
+                self._verify(key, cursor.value(), key)
+                return True
+            if high < key:
+                raise self._disorder(high)
+            self._verify_neighbour(cursor, high, key, 1)
+            is_placed = cursor.prev()
+        else:
+            is_placed = cursor.last()
+        self._low = self._neighbour(cursor, key, -1) if is_placed else b""
+        self._high = high
+        return False
+
+    def _fill_gap(self, rows: list[tuple[bytes, bytes]]) -> None:
+        """A damaged branch could send some of the rows elsewhere."""
+        cursor, keys = self._cursor, [row[0] for row in rows]
+        cursor.putmulti(rows)
+        cursor.set_range(keys[0])
+        if list(islice(cursor.iternext(values=False), len(keys))) != keys:
+            raise self._disorder(keys[0])
+
+    def _neighbour(self, cursor: lmdb.Cursor[bytes], sought: bytes, side: int) -> bytes:
+        """The key at the cursor, which must be before (-1) or after (1) `sought`."""
+        key: bytes = cursor.key()
+        if key >= sought if side < 0 else key <= sought:
+            raise self._disorder(key)
+        self._verify_neighbour(cursor, key, sought, side)
+        return key
+
+    def _verify_neighbour(
+        self, cursor: lmdb.Cursor[bytes], key: bytes, sought: bytes, side: int
+    ) -> None:
+        large = self._large
+        if large and key in large:
+            self._check_beyond(cursor, key, side)
+            return
+        value: bytes = cursor.value()
+        if not self._verify(key, value, sought):
+            self._check_beyond(cursor, key, side)
+        elif len(value) >= LARGE_BYTES:
+            if len(large) >= _LARGE_ROWS_MAX:
+                large.pop()
+            large.add(key)
+
+    def _check_beyond(self, cursor: lmdb.Cursor[bytes], key: bytes, side: int) -> None:
+        """In place of a checksum: a key that misleads a search is out of order with the next row on
+        that side. Leaves the cursor where it is."""
+        if side > 0:
+            is_in_order = cursor.key() > key and cursor.prev() if cursor.next() else cursor.last()
+        else:
+            is_in_order = cursor.key() < key and cursor.next() if cursor.prev() else cursor.first()
+        if not is_in_order:
+            raise self._disorder(key)
+
+    def _verify_scanned(self, key: bytes, value: bytes, start: bytes, side: int) -> None:
+        if self._damaged:
+            self._avoid_damage(key)
+        if not self._verify(key, value, start):
+            if not self._cursor.set_key(key):
+                raise self._disorder(key)
+            self._check_beyond(self._cursor, key, side)
+
+    def _verify(self, key: bytes, value: bytes, sought: bytes) -> bool:
+        """False if the checksum cannot be computed; see `LongRows.verify`."""
+        if len(key) >= PIECE_BYTES:
+            self._long_rows.note(self._table, key, value)
+        if self._is_long:
+            return self._long_rows.verify(self._txn, key, value, sought)
+        if not is_sealed(crc32(key), value):
+            raise corrupt(self._table, key, "the checksum does not match")
+        return True
+
+    def _avoid_damage(self, key: bytes) -> None:
+        for each in self._damaged:
+            if each.low <= key < each.high:
+                raise corrupt(self._table, key, each.why)
+
+    def _disorder(self, key: bytes) -> CorruptState:
+        return corrupt(self._table, key, "the keys are out of order")
