@@ -223,6 +223,8 @@ class Node:
             self._config.limits,
             partition_count=self._core.config.partition_count,
         )
+        self._core.before_restart = lambda: self._connector.abandon(refusals.RESTARTING)
+        self._core.after_restart = lambda: self._connector.resume(self._core.router)
         self._client = FloClient(str(endpoint), connector=self._connector)
         await self._client.connect()
         if self._clock is not None:

@@ -14,6 +14,10 @@ class DataDamagedError(StartError):
         self.partition = partition
 
 
+class LogLostError(DataDamagedError):
+    """The node has provably lost entries or votes, so its replicas must not vote again."""
+
+
 class NodeFailedError(Exception):
     """The node had to stop; acknowledged writes are not lost."""
 

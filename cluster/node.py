@@ -1,14 +1,17 @@
 """Starts a node with its data and sockets, and stops it."""
 
 import asyncio
+import logging
+import secrets
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
 from cluster.assembly.bootstrap import founding_options, join, settled
 from cluster.assembly.core import IDLE_TICK_S, TICK_S, Assembly
-from cluster.assembly.data import NodeData
+from cluster.assembly.lost_log import open_data, others_have_majority, prepare_directory
 from cluster.assembly.recoverability import others_of
 from cluster.config.certificates import Certificates
 from cluster.config.machine import socket_folder
@@ -32,6 +35,7 @@ from cluster.engine.host.supervisor import EngineState, Running, Supervisor
 from cluster.errors import DataDamagedError, NodeFailedError, NodeRemovedError, StartError
 from cluster.membership.cluster_identity import IdentityKeeper
 from cluster.membership.join_requests import Reception
+from cluster.membership.mark_gossip import MarkGossip
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.monitor.event_log import Chronicle, Look, look_at
 from cluster.monitor.machine import MachineMonitor
@@ -42,6 +46,7 @@ from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
 from cluster.raft.types import InvariantBrokenError
 from cluster.routing import draining
+from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.damage import RepairAdvice
 from cluster.upkeep.scrubbing import Scrubbing
 from cluster.util.addresses import Address
@@ -55,6 +60,8 @@ if TYPE_CHECKING:
     from cluster.partition.partition import Partition
     from cluster.services.router import Router
 
+logger = logging.getLogger("flo.node")
+
 _HAND_OVER_S = 2.0
 
 
@@ -64,6 +71,8 @@ class NodeCore:
     `on_failure` is called once if the node fails; the caller must then stop it. `command` is the
     command line that started the node, for use in messages to operators. `engine` starts an engine
     when one is needed; without it the node has none.
+
+    A running node that turns out to have lost entries restarts itself, with a new `router`.
     """
 
     def __init__(
@@ -77,6 +86,12 @@ class NodeCore:
     ) -> None:
         self.config = config
         """After `open`, with what the data directory tells: id, partitions and replication."""
+        self._given_config = config
+        self.before_restart: Callable[[], None] = lambda: None
+        self.after_restart: Callable[[], None] = lambda: None
+        self._restarting: asyncio.Task[None] | None = None
+        self._is_stopping = self._is_closed = False
+        self._client_port = config.listen.port
         self._command = command
         self._clock = clock or SystemClock()
         self._on_failure = on_failure
@@ -94,18 +109,23 @@ class NodeCore:
         """Lets a new node join its cluster, however long that takes; it may be cancelled. Does
         nothing for other nodes. Raises StartError."""
         self._read_certificates()
+        prepare_directory(self.config.data_dir)
         await join(self.config)
 
     def open(self) -> None:
         """Opens the data directory, which may take long; a new node must `join` first. Raises
         StartError and NodeRemovedError."""
         self._read_certificates()
+        self._open()
+
+    def _open(self, loss: str = "") -> None:
+        config = self._given_config
         try:
-            self._data = NodeData(self.config)
+            self._data = open_data(config, loss)
         except DataDamagedError as error:
-            advice = RepairAdvice(
-                settled(self.config)[0], self._command, others_of, founding_options(self.config)
-            )
+            with suppress(DataDirectoryError):
+                config = settled(config)[0]
+            advice = RepairAdvice(config, self._command, others_of, founding_options(config))
             raise StartError(f"{error}.\n{advice.how_to_repair(error.partition)}") from error
         self.config = self._data.config
         self._advice = RepairAdvice(
@@ -136,6 +156,9 @@ class NodeCore:
 
     async def hand_over(self) -> None:
         """Transfers leadership to other nodes where possible; requests are served meanwhile."""
+        await self._end_restarts()
+        if self._is_closed:
+            return
         self.monitor.begin_stop()
         if self._failed:
             # A removed member has no peers, and its engine may take seconds to stop.
@@ -156,6 +179,42 @@ class NodeCore:
 
     async def stop(self) -> None:
         """Closes all connections and the data. Call `hand_over` first."""
+        await self._end_restarts()
+        if not self._is_closed:
+            await self._close()
+
+    async def _end_restarts(self) -> None:
+        self._is_stopping = True
+        if self._restarting is not None:
+            await asyncio.shield(self._restarting)
+
+    def _check_log(self) -> None:
+        """A log with a damaged entry still serves the other partitions, and its votes hold. So it
+        is given up only when the others can do without it."""
+        loss, damage = self._marks.loss, self._data.wal.damage
+        if not loss and damage and self._others_have_majority():
+            loss = damage
+        if loss and not (self._failed or self._is_stopping):
+            self._failed = True
+            self._restarting = self._loop.create_task(self._restart(loss), name="flo node restart")
+
+    async def _restart(self, loss: str) -> None:
+        try:
+            self.before_restart()
+            await self._network.close()
+            await self._close()
+            self._open(loss)
+            self._failed = False
+            await self.start()
+            self._is_closed = self._has_ended_waits = False
+            if not self._failed:
+                logger.info("this node has restarted without its data")
+                self.after_restart()
+        except Exception as error:
+            self._failed = False
+            self._fail(error)
+
+    async def _close(self) -> None:
         await self._stop_engine()
         await self.end_waits()
         await self._gateway.close()
@@ -163,6 +222,8 @@ class NodeCore:
         await draining.finish_releases(self._parts.dispatcher, self._drain_s)
         if self._tick_timer is not None:
             self._tick_timer.cancel()
+        self._marks.announce()
+        self._network.flush()
         await self._network.close()
         self._parts.turns.stop()
         for partition in self._parts.groups.values():
@@ -175,6 +236,7 @@ class NodeCore:
         self._parts.election_log.flush()
         for executor in self._executors:
             await self._loop.run_in_executor(None, executor.shutdown)
+        self._is_closed = True
         self._data.close()
 
     @property
@@ -201,7 +263,8 @@ class NodeCore:
             takeover_wait_s=config.limits.takeover_wait_s,
             election_timeout_s=config.election_timeout_s,
         )
-        identity = partial(own_identity, data.directory, str(config.client_address))
+        address, start_id = str(config.client_address), secrets.randbits(62) | 1
+        identity = partial(own_identity, data.directory, address, start_id=start_id)
         self._network = PeerNetwork(
             PeerConfig(
                 identity=identity(),
@@ -217,12 +280,16 @@ class NodeCore:
             news=handler.news.tell,
             identity=identity,
         )
+        devices, incarnation = self._new_devices(), data.directory.incarnation
+        self._marks = MarkGossip(data.marks, incarnation, start_id, topology, devices)
+        handler.marks = self._marks
+        self._others_have_majority = partial(others_have_majority, topology, handler)
         try:
             self._parts = Assembly(
                 config,
                 topology,
                 data,
-                self._new_devices(),
+                devices,
                 handler,
                 on_failure=self._fail,
                 keyring=data.keyring,
@@ -339,7 +406,7 @@ class NodeCore:
         tls = None if self.certificates is None else self.certificates.context
         taken: OSError | None = None
         try:
-            self._client_port = await self._gateway.listen(listen.host, listen.port, tls)
+            self._client_port = await self._gateway.listen(listen.host, self._client_port, tls)
             if self.config.public_listen is not None:
                 listen = self.config.public_listen
                 await self._gateway.listen_shared(listen.host, listen.port)
@@ -401,6 +468,8 @@ class NodeCore:
     def _tick(self) -> None:
         late_s = self._clock.monotonic() - self._tick_due
         self._schedule_tick()
+        self._marks.tick()
+        self._check_log()
         self._parts.tick()
         if self.certificates is not None:
             self.certificates.tick()
@@ -410,7 +479,7 @@ class NodeCore:
             self.engine.tick()
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.
                 self.router.secrets.wrap_retired()
-        if not self._parts.lull.spares_tick:
+        if not self._parts.lull.spares_tick and not self._failed:
             self._advice.tell_broken(self._parts.groups, self._parts.repairs.has_peers)
         self._scrubbing.tick()
         self._chronicle.tick()

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING
 
 from cluster.assembly.compact_calls import CompactCalls
@@ -40,7 +41,7 @@ from cluster.services.access import Access, gate_of
 from cluster.services.access_calls import AccessCalls
 from cluster.services.router import Router
 from cluster.services.scan_cursors import ScanCursors
-from cluster.storage.files import free_bytes
+from cluster.storage.files import DiskFailed, free_bytes, is_disk_failure
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.checkpointing import Checkpointing
@@ -102,7 +103,7 @@ class Assembly:
         self._data = data
         self._devices = devices
         self._handler = handler
-        self.timing = handler.timing
+        self.timing, self.duplicates = handler.timing, handler.duplicates
         self._on_failure = on_failure
         group_config = group_config or GroupConfig(0, config.node_id, (config.node_id,))
         self._maker = PartitionMaker(
@@ -346,7 +347,11 @@ class Assembly:
         try:
             self._control.open_control()
             partition = self._add(CONTROL)
-        except (DataDirectoryError, WalFailed) as error:
+        except (DataDirectoryError, DiskFailed, WalFailed) as error:
+            if isinstance(error, WalFailed) or is_disk_failure(error):
+                self._open_control_at = inf
+                self._on_failure(error)
+                return
             self._open_control_at = now + _OPEN_AGAIN_S
             logger.error("this node has no replica of the control partition yet: %s", error)
             return

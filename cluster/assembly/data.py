@@ -8,6 +8,9 @@ keys.json                    the API keys last in force (`cluster/control/key_fi
 keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
 restore.part                 `flo restore` has not finished this directory
 initialized                  the write-ahead log has existed: if it is missing, data is lost
+log.marks                    how far it has been synced (`cluster/storage/log_marks.py`)
+*.spare.json                 copies (`cluster/control/spare_files.py`)
+damaged-N/, set-aside.json   data that had lost entries (`cluster/control/set_aside.py`)
 wal/                         the log of all partitions
 state/NNNN/                  the LMDB state of partition NNNN; 65535 is the control partition
 snapshots/NNNN/              its snapshot, if it has one (`cluster/storage/snapshots.py`)
@@ -26,12 +29,13 @@ import lmdb
 
 from cluster.assembly.bootstrap import RESTORING as RESTORING
 from cluster.assembly.bootstrap import open_directory
+from cluster.control.directory_files import INITIALIZED as INITIALIZED
 from cluster.control.document import founding_document
 from cluster.control.key_file import load_keys, store_keys
 from cluster.control.keyring import Keyring
 from cluster.control.placement import PlacementError
 from cluster.control.topology import CONTROL
-from cluster.errors import DataDamagedError, StartError
+from cluster.errors import DataDamagedError, LogLostError, StartError
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS, NEWEST
 from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
 from cluster.partition.store_pace import Rest, StorePace
@@ -41,6 +45,7 @@ from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.crash_file import CrashFile
 from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path, volume_bytes
 from cluster.storage.lmdb_store import LmdbStore
+from cluster.storage.log_marks import LogMarks, open_marks
 from cluster.storage.missing_store import MissingStore
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import DiskSnapshots, SnapshotDamaged
@@ -71,7 +76,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.node")
 
-INITIALIZED = "initialized"
 _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
 """Limit of applied changes in memory, for all replicas of a machine, and the minimum for each."""
 
@@ -92,6 +96,7 @@ class NodeData:
         """The partitions whose snapshot has become their state, which is not open yet."""
         self._path = config.data_dir
         self._storage: DiskStorage | None = None
+        self.marks = LogMarks(None)
         try:
             self.config, self.directory = open_directory(config)
             """The settings with what the directory tells: id, partitions and replication."""
@@ -122,10 +127,7 @@ class NodeData:
                 self.directory.record_bootstrap(NEWEST)
         except WalDamaged as damage:
             self.close()
-            raise DataDamagedError(
-                f"{self._path / 'wal' / damage.file} is damaged at byte {damage.offset}:"
-                f" {damage.reason}"
-            ) from damage
+            raise LogLostError(damage.describe(str(self._path / "wal"))) from damage
         except (DirectoryInUse, SyncFailed, UnknownCommand, DataDirectoryError) as reason:
             self.close()
             raise StartError(str(reason)) from reason
@@ -157,6 +159,8 @@ class NodeData:
             store.close()
         if hasattr(self, "wal"):
             self.wal.close()
+        self.marks.sync()
+        self.marks.close()
         if self._storage is not None:
             self._storage.close()
         self._crash.close()
@@ -185,7 +189,7 @@ class NodeData:
         return True
 
     def open_control(self) -> None:
-        """Adds the replica of the control partition. Raises DataDirectoryError."""
+        """Adds the replica of the control partition. Raises DataDirectoryError and DiskFailed."""
         self.directory.note_level(ACCESS)
         if CONTROL not in self.replicas:
             self._add(CONTROL)
@@ -237,7 +241,7 @@ class NodeData:
         try:
             self.snapshots[number] = self._open_snapshots(number)
             self.replicas[number] = self._open_replica(number)
-        except (OSError, lmdb.Error, StoreFull, SyncFailed, SnapshotDamaged, CorruptState) as error:
+        except (OSError, lmdb.Error, StoreFull, SnapshotDamaged, CorruptState) as error:
             self._forget_store(number)
             raise DataDirectoryError(f"{state_folder(self._path, number)}: {error}") from error
 
@@ -261,16 +265,19 @@ class NodeData:
         data_dir = config.data_dir
         folder = data_dir / "wal"
         if (data_dir / INITIALIZED).exists() and not _has_segments(folder):
-            raise StartError(
+            self.close()
+            if folder.is_symlink() and not folder.exists():
+                raise StartError(f"{folder} links to a missing folder: mount or create that")
+            raise LogLostError(
                 f"the log is missing: {folder} is gone or empty, but {data_dir} has been in use."
-                " Without its log this node would forget what it voted for and acknowledged."
-                " Restore the directory, or leave the node stopped: the others continue without it"
+                " Without its log this node would forget what it voted for and acknowledged"
             )
         self._storage = DiskStorage(str(folder))
         groups_max = max(config.wal.groups_max, self._partition_count + 1)
         share = volume_bytes(folder) // config.member_count
         sizes = fitted(replace(config.wal, groups_max=groups_max), share)
-        return Wal.open(self._storage, sizes, where=str(folder))
+        self.marks = open_marks(data_dir)
+        return Wal.open(self._storage, sizes, where=str(folder), marks=self.marks)
 
     def state_bytes(self) -> int:
         """Size of the live data of all partitions."""

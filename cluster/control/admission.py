@@ -7,7 +7,9 @@ from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.storage.sealed_files import DataDirectoryError
 
 
-def own_identity(directory: DataDirectory, client_address: str, level: int = NEWEST) -> Identity:
+def own_identity(
+    directory: DataDirectory, client_address: str, level: int = NEWEST, start_id: int = 0
+) -> Identity:
     """The identity that this node presents to peers; `level` is the highest that its program
     knows."""
     return Identity(
@@ -21,6 +23,7 @@ def own_identity(directory: DataDirectory, client_address: str, level: int = NEW
         is_new=directory.is_new,
         is_founder=directory.is_founder,
         is_untried=directory.is_untried,
+        start_id=start_id,
     )
 
 

@@ -14,7 +14,7 @@ Once members have changed, it has two more:
 - `members.json`: the last document of members, so that a start finds the other nodes.
 
 `peers.json` is created first, so a directory with a `founding.json` always has both. Both have a
-checksum. A damaged file prevents the start; it is never replaced by a new one.
+checksum. For damaged files, see `spare_files.py` and `cluster/assembly/lost_log.py`.
 """
 
 import secrets
@@ -52,6 +52,7 @@ from cluster.control.founding import (
     found_cluster,
     listed,
 )
+from cluster.control.spare_files import SPARES, update_spare
 from cluster.levels import ACCESS, FIRST, MEMBERS, NEWEST
 from cluster.storage.sealed_files import (
     DataDirectoryError,
@@ -98,6 +99,7 @@ class DataDirectory:
     _own_bootstrap_level = 0
     """The newest level that this node knew at its bootstrap; 0 if that was not recorded."""
     _peers: dict[str, _PeerRecord]
+    _has_spares = False
 
     def __init__(
         self,
@@ -138,6 +140,12 @@ class DataDirectory:
         if self._lock_fd >= 0:
             unlock_directory(self._lock_fd)
             self._lock_fd = -1
+
+    def keep_spares(self) -> None:
+        """Keeps the copies of `spare_files.py` up to date from now on."""
+        self._has_spares = True
+        for name in SPARES:
+            update_spare(self.path, name)
 
     @property
     def is_new(self) -> bool:
@@ -296,6 +304,8 @@ class DataDirectory:
         """Raises DataDirectoryError."""
         self._write(MEMBERS_FILE, document.to_json())
         self.document = document
+        if self._has_spares:
+            update_spare(self.path, MEMBERS_FILE)
 
     def record_met(self, node_id: int) -> None:
         """Record that a remembered peer has accepted our incarnation; synced when this returns."""
@@ -339,6 +349,8 @@ class DataDirectory:
             self._own_bootstrap_level,
         )
         write_founding(self.path, owner, level, self._fsync)
+        if self._has_spares:
+            update_spare(self.path, FOUNDING_FILE)
 
     def _load(self, parameters: FoundingParameters | None) -> None:
         # A process may have died between a rename and its sync. Sync first, so that a power cut

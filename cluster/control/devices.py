@@ -101,7 +101,7 @@ class Data(Protocol):
 
     def create_replica(self, number: int, replica_number: int) -> None:
         """Adds an empty replica, whose log is empty on disk, and at last records its id in the
-        directory. Blocks. Raises OSError and DataDirectoryError."""
+        directory. Blocks. Raises OSError, DataDirectoryError and DiskFailed."""
         ...
 
     def detach_replica(self, number: int) -> Callable[[], None]:

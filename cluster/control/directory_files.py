@@ -31,6 +31,7 @@ from flo._util.system import sync_file
 FOUNDING_FILE: Final = "founding.json"
 PEERS_FILE: Final = "peers.json"
 MEMBERS_FILE: Final = "members.json"
+INITIALIZED: Final = "initialized"
 _JOINING_FILE: Final = "joining.json"
 _LOCK_FILE: Final = "lock"
 # Files that an interrupted first start, or the file system, leaves in a directory without data.

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from cluster.control.document import CONTROL
 from cluster.control.identity_row import is_only_row
 from cluster.raft.configuration import NUMBER_BITS
+from cluster.storage.files import is_disk_failure
 from cluster.storage.missing_store import MissingStore
 from cluster.storage.sealed_files import DataDirectoryError
 
@@ -97,7 +98,7 @@ class Hosting:
         return True
 
     def tick(self) -> None:
-        """Raises WalFailed."""
+        """Raises WalFailed, and the error of a failed disk."""
         now = self._devices.clock.monotonic()
         if self._job is not None:
             if not self._job[1].done():
@@ -198,6 +199,8 @@ class Hosting:
             self._run(number, self._data.detach_replica(number))
 
     def _failed(self, number: int, error: Exception) -> None:
+        if is_disk_failure(error):
+            raise error
         self._not_before = self._devices.clock.monotonic() + _AGAIN_S
         self.failure = str(error)
         logger.error("partition %d: cannot create or delete its replica yet: %s", number, error)

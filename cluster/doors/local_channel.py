@@ -85,6 +85,12 @@ class LocalConnector:
         if self._channel is not None:
             self._channel.abandon(refusal)
 
+    def resume(self, router: "RequestRunner") -> None:
+        """Accepts requests again, with all rights, for a node that has restarted."""
+        self._router, self._caller = router, router.admission.gate.own_caller(self._caller.door)
+        if self._channel is not None:
+            self._channel.resume(router, self._caller)
+
     async def drained(self) -> None:
         """Returns when all requests are answered."""
         if self._channel is not None:
@@ -185,6 +191,9 @@ class LocalChannel:
         self._refusal = refusal
         for reply in list(self._replies):
             self._deliver(reply, refusal._replace(ran=Ran.UNKNOWN))
+
+    def resume(self, router: "RequestRunner", caller: "Caller") -> None:
+        self._router, self._caller, self._refusal = router, caller, None
 
     async def finish(self, reason: str) -> None:
         # Replies that nobody awaits any more are given back as they come.

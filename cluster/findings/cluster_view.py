@@ -255,6 +255,8 @@ class Vitals(NamedTuple):
     """Partitions that the plan gives it, while it gets no further with their copies."""
     copy_problem: str = ""
     """Why."""
+    duplicates: tuple[int, ...] = ()
+    """Peers that run twice, with the same directory identity."""
     legacy_secret: bool = False
     """Whether releases up to 0.12.0 take another secret from its secret file."""
     legacy_key: bool = False
@@ -370,7 +372,8 @@ def vitals_of(document: object) -> Vitals:
     """Reads `Vitals.document`. What a node of another release leaves out, adds, or tells in another
     form is passed over."""
     told = _fields(document, Vitals())
-    for name in ("missing", "behind", "uncopied", "distant", "frozen", "differing", "full_maps"):
+    of_nodes = ("missing", "distant", "duplicates")
+    for name in (*of_nodes, "behind", "uncopied", "frozen", "differing", "full_maps"):
         told[name] = tuple(each for each in _items(told, name) if type(each) is int)
     told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
     told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))

@@ -44,6 +44,17 @@ def apart(known: Known) -> list[Trouble]:
     ]
 
 
+def duplicated(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"node {node} runs twice, on copies of one data directory",
+            "stop the copy; the logs of the other nodes have both addresses",
+            (node,),
+        )
+        for node in sorted({node for each in known.nodes for node in each.vitals.duplicates})
+    ]
+
+
 def distant(known: Known) -> list[Trouble]:
     told = {each.node: each.vitals for each in known.nodes}
     found: list[Trouble] = []

@@ -37,7 +37,15 @@ from cluster.findings.members import (
     zones_needed,
     zones_shared,
 )
-from cluster.findings.nodes import DISTANT_MS, apart, clocks, distant, releases, unreachable
+from cluster.findings.nodes import (
+    DISTANT_MS,
+    apart,
+    clocks,
+    distant,
+    duplicated,
+    releases,
+    unreachable,
+)
 from cluster.findings.partitions import (
     learning,
     no_leader,
@@ -141,6 +149,13 @@ TABLE: tuple[Row, ...] = (
         "the others do not know a data directory",
         _each(not_accepted),
         "start the node with its former data directory, or on an empty one",
+    ),
+    Row(
+        "node_duplicated",
+        "warning",
+        "two running nodes have the same directory identity",
+        duplicated,
+        "stop the node that runs on a copy; a new node needs an empty data directory",
     ),
     Row(
         "no_spare_voter",

@@ -34,6 +34,7 @@ SCANS_FULL = Refusal(_BUSY, Ran.NO, f"too many scans are running: {_AGAIN}")
 UNREAD_FULL = Refusal(_BUSY, Ran.NO, f"too many unread answers: {_AGAIN}")
 CONNECTIONS_FULL = Refusal(_BUSY, Ran.NO, "this node has too many connections")
 STOPPING = Refusal(_BUSY, Ran.NO, "this node is stopping")
+RESTARTING = Refusal(_BUSY, Ran.NO, "this node has lost entries, and restarts to be repaired")
 
 
 def failed(message: str) -> Refusal:

@@ -10,10 +10,12 @@ from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS as ACCESS_LEVEL
 from cluster.levels import MEMBERS, PULSES
 from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationNews
+from cluster.membership.duplicates import Duplicates
 from cluster.membership.gossip import NEWS, PeerNews
 from cluster.membership.inbox import Inbox
+from cluster.membership.mark_gossip import MARKS, MarkGossip
 from cluster.raft.configuration import FOUNDING
-from cluster.raft.messages import KINDS, PULSE, MalformedMessageError
+from cluster.raft.messages import KINDS, PREVOTE, PREVOTE_REPLY, PULSE, MalformedMessageError
 from cluster.raft.pulses import Pulses
 from cluster.raft.timing import Timing
 from cluster.raft.types import ELECTION_TIMEOUT_S
@@ -75,6 +77,9 @@ class NodePeerHandler:
         self.news = PeerNews(topology, self.clocks, clock, self.timing)
         self.reports = Reports(clock)
         self.pulses = Pulses(self.timing, election_timeout_s)
+        self.duplicates = Duplicates(clock, self.pulses)
+        self.marks: MarkGossip | None = None
+        self._has_lost_entries = False
         self.broadcast = Broadcast(clock, self.timing)
         self.calls = NodeCalls(clock)
         self._partitions: Mapping[int, LocalPartition] = {}
@@ -122,6 +127,7 @@ class NodePeerHandler:
     def verify(self, identity: "Identity") -> "Refused | None":
         document = self._topology.document
         refused = admit(self._directory, identity, document) or self._places.refuse(identity)
+        refused = refused or self.duplicates.refuse(identity, self.linked.get(identity.node_id))
         self._topology.cluster_id = self._directory.founding.cluster_id  # It may be the peer's now.
         if refused is None:
             self._upgrade.heard(identity.node_id, identity.level)
@@ -131,6 +137,8 @@ class NodePeerHandler:
 
     def on_connected(self, node_id: "NodeId", client_address: str) -> None:
         identity = self.linked[node_id] = self._verified[node_id]
+        if self.marks is not None:
+            self.marks.connected(node_id, identity.incarnation, identity.level)
         self._places.connected(identity)
         self._upgrade.is_awaited |= not identity.is_founder
         try:
@@ -163,6 +171,9 @@ class NodePeerHandler:
         self.inbox.forget(node_id)
         self.linked.pop(node_id, None)
         self._places.disconnected(node_id)
+        self.duplicates.disconnected(node_id)
+        if self.marks is not None:
+            self.marks.disconnected(node_id)
         self.configurations.disconnected(node_id)
         self._upgrade.disconnected(node_id)
         self.clocks.forget(node_id)
@@ -204,7 +215,8 @@ class NodePeerHandler:
     def _take(self, node_id: "NodeId", message: list[object]) -> None:
         kind = cast(int, message[0])  # The link has checked it.
         if kind in KINDS:
-            self._step(node_id, message)
+            if not self._ignores(kind):
+                self._step(node_id, message)
             return
         if kind == PULSE:
             if self.pulses.receive(node_id, message):
@@ -218,6 +230,10 @@ class NodePeerHandler:
             return
         if kind in (CALL, CALL_ANSWER):
             self.calls.receive(node_id, message)
+            return
+        if kind == MARKS and self.marks is not None:
+            self.marks.receive(node_id, message)
+            self._has_lost_entries = bool(self.marks.loss)
             return
         if kind == NEWS:
             self.news.hear(node_id, message)
@@ -235,6 +251,13 @@ class NodePeerHandler:
                 self._dispatcher.peer_changed()
             return
         raise MalformedMessageError(f"message of kind {kind!r}")
+
+    def _ignores(self, kind: int) -> bool:
+        """Without pre-votes, a replica neither starts an election nor helps to start one."""
+        if self._has_lost_entries:
+            return True
+        marks = self.marks
+        return kind in (PREVOTE, PREVOTE_REPLY) and marks is not None and marks.delays_elections
 
     def _step(self, node_id: "NodeId", message: list[object]) -> None:
         number = message[1] if len(message) > 1 else None

@@ -119,6 +119,7 @@ class Monitor:
         describe.vitals = self._disk.look(now, vitals)._replace(
             log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
             rests=self.is_stopping or now < self._rests_until,
+            duplicates=self._parts.duplicates.found(),
             behind=self._level.behind(now),
             busy=self._busy.look(now),
             stalled=self._copies.look(now),

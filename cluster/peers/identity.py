@@ -10,7 +10,7 @@ _ADDRESS_BYTES_MAX = 274
 _IDENTITY = Struct(f"<16s16sHHH{_ADDRESS_BYTES_MAX}sQ")
 IDENTITY_BYTES = _IDENTITY.size
 
-_SUPPLEMENT = Struct("<16s???13x")
+_SUPPLEMENT = Struct("<16s???Q5x")
 """Follows the identity under TLS; earlier releases do not know it."""
 SUPPLEMENT_BYTES = _SUPPLEMENT.size
 
@@ -49,6 +49,8 @@ class Identity(NamedTuple):
     """False if its directory has joined, or replaces a lost one. Told only under TLS."""
     is_untried: bool = False
     """A founder that too few others have accepted for it to have voted. Told only under TLS."""
+    start_id: int = 0
+    """Random for each start of the node; 0 before release 0.18.0. Told only under TLS."""
 
 
 class RefusalCode(IntEnum):
@@ -108,15 +110,21 @@ def decode_identity(data: bytes) -> Identity:
 def encode_supplement(identity: Identity) -> bytes:
     """Encodes the fields that are told only under TLS, to a fixed size."""
     digest = bytes.fromhex(identity.founding_digest)
-    return _SUPPLEMENT.pack(digest, identity.is_new, not identity.is_founder, identity.is_untried)
+    return _SUPPLEMENT.pack(
+        digest, identity.is_new, not identity.is_founder, identity.is_untried, identity.start_id
+    )
 
 
 def with_supplement(identity: Identity, data: bytes) -> Identity:
     """Any bytes of the right size are valid."""
-    digest, is_new, is_later, is_untried = _SUPPLEMENT.unpack(data)
+    digest, is_new, is_later, is_untried, start_id = _SUPPLEMENT.unpack(data)
     text = digest.hex() if any(digest) else ""
     return identity._replace(
-        founding_digest=text, is_new=is_new, is_founder=not is_later, is_untried=is_untried
+        founding_digest=text,
+        is_new=is_new,
+        is_founder=not is_later,
+        is_untried=is_untried,
+        start_id=start_id,
     )
 
 

@@ -18,6 +18,7 @@ from cluster.restore.replay import KEEP_EVERY_BYTES, apply_all
 from cluster.restore.states import States, damage_of, raise_level
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.state.machine import skip_numbers
+from cluster.storage.log_marks import marked_batch
 from cluster.util.failure import Failure, described
 from flo._backup.files import Advance, BackupError, quiet
 
@@ -145,6 +146,11 @@ class NodeCopies:
             for number in node.partitions:
                 self._troubles[number].append(str(error))
             return
+        if wal.last_batch < marked_batch(node.path):
+            self._warn(
+                f"the log of {node.path} has lost its end: acknowledged writes are missing unless"
+                " another directory has them"
+            )
         for number in node.partitions:
             try:
                 if number in repairing:

@@ -107,6 +107,17 @@ class SyncFailed(DiskFailed):
         super().__init__(path, "synced", error)
 
 
+def is_disk_failure(error: BaseException | None) -> bool:
+    """Whether an error, or its cause, means that trying again is unsafe or useless."""
+    while error is not None:
+        if isinstance(error, DiskFailed):
+            return True
+        if isinstance(error, OSError) and error.errno == errno.EIO:
+            return True
+        error = error.__cause__
+    return False
+
+
 def sync_path(path: str | os.PathLike[str]) -> None:
     """Sync a file or a directory by its name.
 

@@ -21,6 +21,10 @@ class DataDirectoryError(Exception):
     """The data directory is unusable; the message names it and gives a remedy."""
 
 
+class FileDamaged(DataDirectoryError):
+    """A file does not match its checksum."""
+
+
 def write_sealed(
     path: Path,
     content: Mapping[str, object],
@@ -72,10 +76,28 @@ def read_sealed(path: Path) -> dict[str, object]:
     return cast("dict[str, object]", content)
 
 
+def is_damaged(path: Path) -> bool:
+    """Whether a file is missing or changed; not if it is of a later release, or cannot be read."""
+    try:
+        read_sealed(path)
+    except DataDirectoryError as error:
+        return isinstance(error, FileDamaged) or isinstance(error.__cause__, FileNotFoundError)
+    return False
+
+
+def copy_sealed(source: Path, target: Path, fsync: Fsync) -> None:
+    """Replaces `target` as `write_sealed` does. Raises DataDirectoryError."""
+    try:
+        _replace_file(target, source.read_bytes(), fsync, source.stat().st_mode & 0o777)
+    except OSError as error:
+        raise DataDirectoryError(f"cannot copy {source} to {target}: {error.strerror}") from error
+
+
 def _damaged(path: Path) -> DataDirectoryError:
-    return DataDirectoryError(
+    return FileDamaged(
         f"{path} is damaged: its checksum does not match. Restore it from a backup, or treat this "
-        "node's data as lost; do not edit or delete it"
+        "node's data as lost: replace its disk, or use `flo restore` if no majority is left. Do "
+        "not edit or delete the file"
     )
 
 

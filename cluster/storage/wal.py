@@ -16,7 +16,7 @@ from cluster.storage.wal_buffer import LogBuffer, Position, SyncTicket
 from cluster.storage.wal_errors import WalDamaged, WalFull
 from cluster.storage.wal_format import BATCH_HEADER, UNFINISHED_SUFFIX, segment_name
 from cluster.storage.wal_reader import LogReader
-from cluster.storage.wal_recovery import recover, settle_tail
+from cluster.storage.wal_recovery import check_end, recover, settle_tail
 from cluster.storage.wal_replay import Replay
 from cluster.storage.wal_segments import SegmentPool
 from cluster.storage.wal_writer import SegmentWriter
@@ -24,6 +24,7 @@ from cluster.storage.wal_writer import SegmentWriter
 if TYPE_CHECKING:
     from cluster.storage.files import File, Storage
     from cluster.storage.group_log import GroupLog
+    from cluster.storage.log_marks import LogMarks
     from cluster.storage.wal_buffer import Batch
     from cluster.storage.wal_config import WalConfig
 
@@ -43,7 +44,9 @@ class Wal:
     method that writes raises `WalFailed`, since only a restart can tell what is on disk.
     """
 
-    def __init__(self, storage: Storage, config: WalConfig, where: str) -> None:
+    def __init__(
+        self, storage: Storage, config: WalConfig, where: str, marks: LogMarks | None = None
+    ) -> None:
         """Read the log in `storage`; use `open`."""
         self.holds_back = False
         """Set by the owner to make `has_room` return false although the disk has space."""
@@ -51,6 +54,7 @@ class Wal:
         self._storage = storage
         self._config = config
         self._where = where
+        self._marks = marks
         self._found_no_space = False  # by the batch that must be written next
         self._groups: dict[int, RestoredLog] = {}
         self._ends: dict[int, int] = {}
@@ -64,15 +68,33 @@ class Wal:
         self._recover()
 
     @classmethod
-    def open(cls, storage: Storage, config: WalConfig, *, where: str = "its directory") -> Wal:
+    def open(
+        cls,
+        storage: Storage,
+        config: WalConfig,
+        *,
+        where: str = "its directory",
+        marks: LogMarks | None = None,
+    ) -> Wal:
         """Open the log in `storage`, creating it if there is none. Blocks, as it reads the whole
         log.
 
         The records found are durable when this returns; a batch torn by a crash is cut off. `where`
         is the directory, for messages. Raises `OSError`, and `WalDamaged` with nothing changed on
-        disk.
+        disk. With `marks`, a log that has provably lost its end is damaged too.
         """
-        return cls(storage, config, where)
+        return cls(storage, config, where, marks)
+
+    @property
+    def damage(self) -> str:
+        """The damage that a read has found since the log was opened; empty if none."""
+        damage = self._reader.damage
+        return "" if damage is None else damage.describe(self._where)
+
+    @property
+    def last_batch(self) -> int:
+        """The number of the newest batch, synced or not."""
+        return self._buffer.position.number - 1
 
     def group(self, group_id: int) -> GroupLog:
         """Return the log of a group, the same object each time; a new group's log is empty."""
@@ -131,6 +153,10 @@ class Wal:
                 raise OSError(error.errno, message, self._where) from error
             self._writer.batch_synced(crc)
             ticket.written += 1
+            marks = self._marks
+            if marks is not None:
+                size = self.segment_bytes if batch.opens_segment else marks.segment_bytes
+                marks.note_synced(batch.number, batch.sequence, size)
 
     def _write(self, batch: Batch) -> tuple[File, int]:
         try:
@@ -288,6 +314,13 @@ class Wal:
             replay.finish()
         except BadRecord as error:
             raise WalDamaged(segment_name(min(recovered.ends)), 0, str(error)) from error
+        if self._marks is not None:
+            check_end(storage, recovered, self._marks)
+            if recovered.torn is not None:
+                _LOG.warning(
+                    "%s/%s: dropped an incomplete batch at byte %d, as is usual after a crash",
+                    *(self._where, segment_name(recovered.torn.sequence), recovered.torn.offset),
+                )
         settle_tail(storage, recovered, config)
         for name in storage.list():
             if name.endswith(UNFINISHED_SUFFIX):
@@ -297,6 +330,8 @@ class Wal:
         self._synced_sequence = tail.sequence
         file = storage.open(segment_name(tail.sequence)) if tail.sequence else None
         capacity = file.size() if file else 0
+        if self._marks is not None:
+            self._marks.note_synced(tail.number, tail.sequence, capacity)
         self._buffer.position = Position(tail.sequence, tail.end, capacity, tail.number + 1)
         self._pool = SegmentPool(
             storage,

@@ -18,6 +18,9 @@ class WalDamaged(Exception):
         self.offset = offset
         self.reason = reason
 
+    def describe(self, folder: str) -> str:
+        return f"{folder}/{self.file} is damaged at byte {self.offset}: {self.reason}"
+
 
 class WalFull(OSError):
     """No space for a batch. Nothing is lost: the same ticket may be passed again."""

@@ -20,18 +20,21 @@ class LogReader:
         self._storage = storage
         self._file: File | None = None
         self._sequence = 0
+        self.damage: WalDamaged | None = None
 
     def read(self, sequence: int, extents: list[Extent]) -> list[bytes]:
         """Return the data of adjacent entries, with one read. Raises `WalDamaged`."""
         start, last = extents[0].offset, extents[-1]
-        whole = self._open(sequence).read_at(start, last.offset + last.nbytes - start)
+        try:
+            file = self._open(sequence)
+        except FileNotFoundError as error:
+            raise self._damaged(sequence, 0, "the file is missing") from error
+        whole = file.read_at(start, last.offset + last.nbytes - start)
         found: list[bytes] = []
         for extent in extents:
             data = whole[extent.offset - start : extent.offset - start + extent.nbytes]
             if len(data) != extent.nbytes or crc32(data) != extent.crc:
-                raise WalDamaged(
-                    segment_name(sequence), extent.offset, "an entry does not match its checksum"
-                )
+                raise self._damaged(sequence, extent.offset, "an entry does not match its checksum")
             found.append(data)
         return found
 
@@ -44,6 +47,10 @@ class LogReader:
         if self._file is not None:
             self._file.close()
             self._file = None
+
+    def _damaged(self, sequence: int, offset: int, reason: str) -> WalDamaged:
+        damage = self.damage = WalDamaged(segment_name(sequence), offset, reason)
+        return damage
 
     def _open(self, sequence: int) -> File:
         if self._file is None or self._sequence != sequence:

@@ -14,6 +14,7 @@ from cluster.storage.records import BadRecord
 from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import (
     BATCH_HEADER,
+    BATCH_MAGIC,
     FORMAT_VERSION,
     SEGMENT_HEADER,
     batch_payload,
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.storage.files import Storage
+    from cluster.storage.log_marks import LogMarks
     from cluster.storage.wal_config import WalConfig
     from cluster.storage.wal_format import BatchHeader, SegmentHeader
 
@@ -56,6 +58,10 @@ class Recovered(NamedTuple):
     tail: Tail
     ends: dict[int, int]
     spares: list[int]
+    torn: Location | None = None
+    """Where a batch after the last one was begun, if its first bytes are there."""
+    is_cut: bool = False
+    """Whether its file ends within that batch."""
 
 
 def list_segments(storage: Storage) -> list[int]:
@@ -80,7 +86,34 @@ def recover(storage: Storage, replay: Replay) -> Recovered:
     for sequence in sequences:
         scan.segment(sequence, _read(storage, sequence))
     spares = [sequence for sequence in sequences if sequence > scan.tail.sequence]
-    return Recovered(scan.tail, scan.ends, spares)
+    return Recovered(scan.tail, scan.ends, spares, scan.torn, scan.is_cut)
+
+
+def check_end(storage: Storage, recovered: Recovered, marks: LogMarks) -> None:
+    """Raises `WalDamaged` if no crash explains where the log ends. A segment has its full size,
+    durably, before its first batch, and a mark is written only after a sync."""
+    tail, torn = recovered.tail, recovered.torn
+    if torn is not None and recovered.is_cut:
+        raise WalDamaged(segment_name(torn.sequence), torn.offset, "the file ends within a batch")
+    # An earlier release may have continued the log, and left the marks as they were.
+    if marks.batch and marks.sequence >= tail.sequence:
+        name = segment_name(marks.sequence)
+        if name not in storage.list():
+            raise WalDamaged(name, 0, "the file is missing, and had been in use")
+        file = storage.open(name)
+        size = file.size()
+        file.close()
+        if size < marks.segment_bytes:
+            raise WalDamaged(
+                name, size, f"the file ends there, and had {marks.segment_bytes} bytes"
+            )
+    last = segment_name(tail.sequence or 1)
+    if tail.number < marks.batch:
+        reason = f"the log ends with batch {tail.number}, and batch {marks.batch} had been synced"
+        raise WalDamaged(last, tail.end, reason)
+    if marks.reported_batch:
+        reason = f"it has lost batch {marks.reported_batch}, which another node knows to be synced"
+        raise WalDamaged(last, tail.end, reason)
 
 
 def settle_tail(storage: Storage, recovered: Recovered, config: WalConfig) -> None:
@@ -124,6 +157,8 @@ class _Scan:
     def __init__(self, replay: Replay, oldest: int) -> None:
         self.tail = NO_TAIL
         self.ends: dict[int, int] = {}
+        self.torn: Location | None = None
+        self.is_cut = False
         self._replay = replay
         self._oldest = oldest
         self._next_number = 1
@@ -182,11 +217,14 @@ class _Scan:
             if payload is None:
                 # Its records are unreadable, but the next batch could only begin after them.
                 search_from = start + header.payload_bytes
+                self.torn, self.is_cut = self._bad, search_from > len(data)
                 break
             self._take(self._bad, header, payload)
             offset = start + header.payload_bytes
             search_from = offset + 1
         self._bad = Location(sequence, offset)
+        if header is None and data.startswith(BATCH_MAGIC, offset):
+            self.torn, self.is_cut = self._bad, offset + BATCH_HEADER.size > len(data)
         self._search(sequence, data, search_from)
 
     def _take(self, location: Location, header: BatchHeader, payload: memoryview) -> None:
@@ -205,6 +243,7 @@ class _Scan:
             raise WalDamaged(segment_name(sequence), offset, str(error)) from error
         end = offset + BATCH_HEADER.size + header.payload_bytes
         self.tail = Tail(sequence, offset, end, header.number, header.crc)
+        self.torn, self.is_cut = None, False
         self.ends[sequence] = end
         self._next_number = header.number + 1
 

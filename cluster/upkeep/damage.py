@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.node")
 
 _RESTORE = "`flo restore DIR --data-dir NEW`"
+_BY_ITSELF = "This node repairs itself as soon as the others have a majority without it. Otherwise:"
 _JOIN_MAX = 3
 
 
@@ -73,7 +74,7 @@ class RepairAdvice:
         if not others.have_data:
             lines.append(
                 "No other node has its data: put an intact copy of the damaged file back, or make"
-                f" a new cluster from a backup: {_RESTORE}"
+                f" a new cluster from what is left here, or from a backup: {_RESTORE}"
             )
         elif not others.have_majority:
             lines.append(
@@ -124,7 +125,7 @@ class RepairAdvice:
         if kind == CorruptState.__name__:
             place, advice = state_folder(data_dir, number) / "data.mdb", self.how_to_repair(number)
         elif kind == WalDamaged.__name__:
-            place, advice = data_dir / "wal", self.how_to_repair()
+            place, advice = data_dir / "wal", f"{_BY_ITSELF}\n{self.how_to_repair()}"
         else:
             return
         self._told.add(partition)

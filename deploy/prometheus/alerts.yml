@@ -83,6 +83,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the others do not know a data directory"
           description: "Run `flo doctor`. To do: start the node with its former data directory, or on an empty one."
+      - alert: FloNodeDuplicated
+        expr: max by (job, code) (flo_findings{code="node_duplicated"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: two running nodes have the same directory identity"
+          description: "Run `flo doctor`. To do: stop the node that runs on a copy; a new node needs an empty data directory."
       - alert: FloNoSpareVoter
         expr: max by (job, code) (flo_findings{code="no_spare_voter"}) > 0
         for: 5m

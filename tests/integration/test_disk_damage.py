@@ -1,4 +1,4 @@
-"""Flipped bytes in the log, in a state, in a snapshot: the replica stops and says what to type.
+"""Flipped bytes in the log, in a state, in a snapshot: the node is repaired, or says what to type.
 
 What it says is then typed, as it stands.
 """
@@ -66,7 +66,7 @@ def cluster(tmp_path: Path) -> Iterator[TypedCluster]:
         yield running
 
 
-async def test_damaged_log_stops_the_start_and_is_repaired_as_printed(
+async def test_damaged_log_is_set_aside_and_repaired(
     cluster: TypedCluster,
 ) -> None:
     async with FloClient(cluster.endpoints) as client:
@@ -77,14 +77,34 @@ async def test_damaged_log_stops_the_start_and_is_repaired_as_printed(
         cluster.stop(3)
         segment = min((cluster.directory / "node-3" / "wal").glob("*.segment"))
         _flip(segment, 2000)
-        said = cluster.refuses_to_start(3)
-        assert f"{segment} is damaged at byte " in said
+        cluster.start(3)
+        assert f"{segment} is damaged at byte " in cluster.log_of(3)
         assert await ledger.write() is None, "the others go on"
-        cluster.type_in(3, _commands(said))
         await _repaired(cluster, 3)
         await ledger.check()
     assert segment.with_name("LOCK").exists()
-    assert (cluster.directory / "node-3.damaged" / "wal" / segment.name).exists()
+    assert (cluster.directory / "node-3" / "damaged-1" / "wal" / segment.name).exists()
+
+
+@pytest.mark.nightly
+async def test_a_process_on_an_old_copy_repairs_itself(cluster: TypedCluster) -> None:
+    folder = cluster.directory / "node-3"
+    async with FloClient(cluster.endpoints) as client:
+        ledger = Ledger(client)
+        cluster.stop(3)
+        copy = shutil.copytree(folder, cluster.directory / "copy")
+        cluster.start(3)
+        assert await ledger.write() is None
+        await cluster.level()
+        cluster.stop(3)
+        shutil.rmtree(folder)
+        copy.rename(folder)
+        cluster.start(3)
+        await cluster.says(3, "the data directory is an old copy", "has restarted without")
+        await _repaired(cluster, 3)
+        await ledger.check()
+        cluster.stop(3)
+        assert cluster.processes[3].returncode == 0
 
 
 @pytest.mark.nightly

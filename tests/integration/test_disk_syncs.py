@@ -64,7 +64,7 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def disks(tmp_path: Path, shim: Path) -> Iterator[FaultyDisks]:
     FaultyDisks.shim = shim
     with FaultyDisks(3, 2, parent_dir=tmp_path, keep=True) as running:
-        # A node creates this replica last, and only retries if that fails.
+        # A node creates this replica last.
         until_sync(lambda: len([*running.directory.glob(f"*/state/{CONTROL}/data.mdb")]) == 3)
         asyncio.run(wait_until_led(running))
         yield running

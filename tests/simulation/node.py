@@ -13,6 +13,7 @@ from cluster.control.topology import CONTROL, Topology
 from cluster.findings.partitions import AWAITS_COPY
 from cluster.gate.grants import KeyTable
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS
+from cluster.membership.mark_gossip import MarkGossip
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.partition.partition import Partition
 from cluster.partition.replica import Replica
@@ -21,6 +22,7 @@ from cluster.partition.turn import Turns
 from cluster.primitives.table import new_machine
 from cluster.raft.group import RaftGroup
 from cluster.raft.types import GroupConfig, NodeId
+from cluster.storage.log_marks import MARKS_FILE, LogMarks
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
@@ -84,6 +86,8 @@ class Setup:
     """The program that nodes run at first."""
     has_keys: bool = False
     """Whether nodes may have a control partition."""
+    has_marks: bool = False
+    """Whether they keep and exchange log marks."""
     has_timers: bool = False
     """Whether their event loops run timers between ticks."""
     tells_timing: bool = True
@@ -284,7 +288,8 @@ class SimNode:
         self.executor = StepExecutor()
         self.snapshot_executor = StepExecutor()
         self.checkpoint_executor = StepExecutor()
-        self.wal = Wal.open(self.setup.files(self.storage), self.setup.wal)
+        self.marks = self._open_marks() if self.setup.has_marks else None
+        self.wal = Wal.open(self.setup.files(self.storage), self.setup.wal, marks=self.marks)
         self._remove_leftovers()
         self.last_numbers = dict(self.directory.replica_numbers)
         """Of its replicas, and of those that this process has deleted."""
@@ -303,6 +308,17 @@ class SimNode:
         self.alive = True
         for partition in self.partitions.values():
             self.turns.request(partition)
+
+    def _open_marks(self) -> LogMarks:
+        storage = self.storage
+        return LogMarks(
+            (storage.open if MARKS_FILE in storage.list() else storage.create)(MARKS_FILE)
+        )
+
+    def _exchange_marks(self, devices: Devices) -> None:
+        if self.marks is not None:
+            own = self.directory.incarnation, self.rng.getrandbits(62)
+            self.handler.marks = MarkGossip(self.marks, *own, self.topology, devices)
 
     def _replica(self, number: int) -> Replica:
         machine = new_machine(
@@ -347,6 +363,7 @@ class SimNode:
             takeover_wait_s=TAKEOVER_WAIT_S,
             election_timeout_s=config.election_timeout_s,
         )
+        self._exchange_marks(devices)
         data = SimData(self)
         self.parts = parts = Assembly(
             config,
@@ -461,6 +478,10 @@ class SimNode:
             self.callbacks.popleft()()
 
     def tick(self) -> None:
+        marks = self.handler.marks
+        if marks is not None:
+            assert not marks.loss, marks.loss
+            marks.tick()
         self.parts.tick()
 
     def receive(self, sender: NodeId, *packed: bytes) -> None:

@@ -201,6 +201,7 @@ def _replace_state_alone(path: Path) -> None:
     (path / "state" / "0000" / "boot").write_text(BOOT)
     shutil.rmtree(path / "wal")
     shutil.copytree(path.with_name("named") / "wal", path / "wal")
+    shutil.copy(path.with_name("named") / "log.marks", path)
 
 
 HALF_REPLACED = {

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from cluster.control.data_directory import read_founding
 from cluster.control.founding import DEFAULT_PARTITION_COUNT
+from cluster.control.spare_files import restore_from_spares
 from cluster.peers.secret import SecretError, create_secret_file
 from cluster.storage.sealed_files import DataDirectoryError
 from flo.cli.up.errors import UpError
@@ -51,6 +52,7 @@ def size_of(data_dir: Path, nodes: int | None, partitions: int | None) -> Size:
     """The size of the existing cluster, or that of a new one. Raises UpError."""
     for directory in sorted(data_dir.glob("node-*/")):
         try:
+            restore_from_spares(directory)
             founding = read_founding(directory)
         except DataDirectoryError as error:
             raise UpError(str(error)) from error

@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 from redis.asyncio import Redis, RedisError
 
+from cluster import Node
 from cluster.engine.host.inline import InlineEngine
 from cluster.findings import TABLE
 from cluster.monitor.work import WorkWatch
@@ -108,6 +109,19 @@ async def test_partition_held_up(three: Watched, fault: pytest.MonkeyPatch) -> N
             assert name in status
             assert name not in without_names(status)
         fault.setattr("cluster.monitor.hold_ups.HELD_UP_MINUTES", 0)
+
+
+@pytest.mark.nightly
+async def test_node_duplicated(three: Watched, fault: pytest.MonkeyPatch) -> None:
+    fault.setattr("cluster.membership.duplicates._FORGET_S", 3.0)
+    await three.stop(3)
+    copy = shutil.copytree(three.data_dir(3), three.data_dir(3).with_name("copy"))
+    await three.start(3)
+    await until(lambda: all(map(three.running[3]._network.connected, (1, 2))), "it is connected")
+    config = three.config(3, data_dir=copy, listen=three.endpoint(4), peer_listen=three.peers[4])
+    async with Node(config) as second, three.finding("node_duplicated", "node 3 runs twice"):
+        await second.stop()
+    assert not list(copy.parent.glob("*/damaged-*"))
 
 
 async def test_no_spare_voter(three: Watched) -> None:

@@ -96,7 +96,7 @@ def test_missing_log_is_detected(tmp_path: Path, loss: str) -> None:
     else:
         for path in (tmp_path / "wal").glob("*.segment"):
             path.unlink()
-    with pytest.raises(StartError, match=r"the log is missing: .*wal.*Restore the directory"):
+    with pytest.raises(StartError, match=r"the log is missing: .*wal.*would forget"):
         NodeData(config(tmp_path))
 
 

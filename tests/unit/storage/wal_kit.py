@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from cluster.storage.records import HardState
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
+from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import (
     BATCH_HEADER,
     SEGMENT_HEADER,
@@ -68,7 +69,7 @@ def in_memory(group: GroupLog, storage: Storage) -> int:
     for index in range(group.first_index, group.last_index + 1):
         try:
             return len(group.entries(index, group.last_index + 1))
-        except FileNotFoundError:
+        except WalDamaged:
             continue
     return 0
 

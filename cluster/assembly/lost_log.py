@@ -1,0 +1,121 @@
+"""A node that has provably lost entries counts as a lost disk, if its peers can repair it."""
+
+import logging
+from pathlib import Path
+from typing import TYPE_CHECKING, cast
+
+from cluster.assembly.bootstrap import RESTORING
+from cluster.assembly.data import NodeData
+from cluster.control import holdings
+from cluster.control.directory_files import (
+    FOUNDING_FILE,
+    PEERS_FILE,
+    founding_of,
+    is_founded,
+    read_founding_file,
+    read_members,
+)
+from cluster.control.document import CONTROL, founding_document
+from cluster.control.set_aside import is_interrupted, set_aside
+from cluster.control.spare_files import restore_from_spares
+from cluster.errors import LogLostError, StartError
+from cluster.storage.sealed_files import DataDirectoryError, is_damaged
+from cluster.upkeep.damage import state_folder
+
+if TYPE_CHECKING:
+    from cluster.config.node import NodeConfig
+    from cluster.control.topology import Topology
+    from cluster.membership.peer_handler import NodePeerHandler
+
+logger = logging.getLogger("flo.node")
+
+
+def prepare_directory(data_dir: Path) -> None:
+    """Call it before anything reads the directory. Raises StartError."""
+    try:
+        restore_from_spares(data_dir)
+        if is_interrupted(data_dir):
+            _set_aside(data_dir, "the last start has found lost entries")
+    except DataDirectoryError as error:
+        raise StartError(str(error)) from error
+
+
+def open_data(config: "NodeConfig", loss: str = "") -> NodeData:
+    """Opens the data, or sets it aside and begins without any. `loss` is a proof that the running
+    node has found. Raises as `NodeData` does; LogLostError only if no peers can repair it."""
+    data_dir = config.data_dir
+    prepare_directory(data_dir)
+    try:
+        loss = loss or _identity_damage(data_dir)
+        if not loss:
+            try:
+                return _open_whole(config)
+            except LogLostError as lost:
+                loss = str(lost)
+        if not can_be_repaired(data_dir):
+            raise LogLostError(loss)
+        _set_aside(data_dir, loss)
+    except DataDirectoryError as error:
+        raise StartError(str(error)) from error
+    return _open_whole(config)
+
+
+def can_be_repaired(data_dir: Path) -> bool:
+    """Whether the other planned voters are a majority wherever this node may have a vote. Raises
+    DataDirectoryError."""
+    content = read_founding_file(data_dir / FOUNDING_FILE)
+    own = cast("int", content["node_id"])
+    document = read_members(data_dir) or founding_document(founding_of(content))
+    return own in document.nodes and all(
+        each.voter_count > 2
+        for number, each in document.plan.items()
+        # A replica that is moving away votes until its successor does.
+        if own in each.voters or (own not in each.nodes and state_folder(data_dir, number).exists())
+    )
+
+
+def others_have_majority(topology: "Topology", handler: "NodePeerHandler") -> bool:
+    """Whether all partitions would keep a running majority without this node, now."""
+    has_replica = handler.reports.has_running_replica
+    for number, voters in topology.groups.items():
+        linked = [each for each in voters if each in handler.linked]
+        running = [each for each in linked if number == CONTROL or has_replica(each, number)]
+        is_planned = topology.document.plan[number].voter_count > 2
+        if topology.node_id in voters and not (is_planned and 2 * len(running) > len(voters)):
+            return False
+    return True
+
+
+def _identity_damage(data_dir: Path) -> str:
+    """Without these files, a node does not know under which ids it has voted, or whom to refuse."""
+    if not is_founded(data_dir) or (data_dir / RESTORING).exists():
+        return ""
+    paths, replicas = [data_dir / PEERS_FILE], data_dir / holdings.FILE
+    if read_founding_file(data_dir / FOUNDING_FILE).get("has_holdings") or replicas.exists():
+        paths.append(replicas)
+    return next((f"{each} is damaged or missing" for each in paths if is_damaged(each)), "")
+
+
+def _open_whole(config: "NodeConfig") -> NodeData:
+    data = NodeData(config)
+    for number, replica in data.replicas.items():
+        applied, last = replica.applied_index, data.wal.group(number).last_index
+        if applied > last:
+            data.close()
+            raise LogLostError(
+                f"{state_folder(config.data_dir, number)} has applied entry {applied}, and the log"
+                f" ends at {last}: the log has lost entries that were synced"
+            )
+    data.directory.keep_spares()
+    return data
+
+
+def _set_aside(data_dir: Path, loss: str) -> None:
+    folder = set_aside(data_dir)
+    logger.error(
+        "%s. This node counts as a lost disk: it has no vote until the other nodes have repaired"
+        " it. Its files are now in %s; check the disk, and delete that folder after the repair. If"
+        " too few intact nodes are left, stop all nodes, and pass their data directories and that"
+        " folder to `flo restore`",
+        *(loss, folder),
+    )

@@ -1,0 +1,155 @@
+"""Nodes remember how far each other's logs have been synced, and so detect an old copy of a data
+directory (`cluster/storage/log_marks.py`).
+
+    [MARKS, [incarnation, start id, first batch, last batch], ...]
+
+The first message on a link has all marks that its sender knows. So a node learns that it has lost
+entries before it handles any Raft message of a peer that can prove it.
+"""
+
+from __future__ import annotations
+
+import logging
+from math import inf
+from typing import TYPE_CHECKING, Final
+
+from cluster.raft.messages import MalformedMessageError
+from cluster.raft.pulses import PULSE_S
+from cluster.storage.log_marks import PEERS_MAX, Mark
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
+
+    from cluster.control.devices import Devices
+    from cluster.control.topology import Topology
+    from cluster.raft.types import NodeId
+    from cluster.storage.log_marks import LogMarks
+
+logger = logging.getLogger("flo.node")
+
+MARKS: Final = 54
+SINCE_LEVEL: Final = 20
+WAIT_S: Final = 1.5
+"""How long a restarted node waits for the other peers, from the first one on, before it takes part
+in elections. Running nodes dial at least once a second."""
+COPY_WAIT_S: Final = 30.0
+"""The same if its directory is a copy."""
+SYNC_EVERY_S: Final = 5.0
+_INCARNATION_BYTES: Final = 16
+
+
+class MarkGossip:
+    """Create it before the log is written. Call `tick` often."""
+
+    def __init__(
+        self, marks: LogMarks, incarnation: str, start_id: int, topology: Topology, devices: Devices
+    ) -> None:
+        self._marks = marks
+        self._topology = topology
+        self._devices = devices
+        self._own = Mark(bytes.fromhex(incarnation), start_id, marks.batch, marks.batch)
+        self._readers: dict[NodeId, bytes] = {}
+        self._heard = {topology.node_id}
+        self._wait_until = inf
+        self._send_at = self._sync_at = 0.0
+        self._synced_sequence = 0
+        self._syncing: Future[None] | None = None
+        self.delays_elections = marks.batch > 0
+        self.loss = ""
+        """The proof that this node has lost entries, once a peer has given it."""
+        if not marks.is_copy or not self.delays_elections:
+            marks.accept_location()
+
+    def connected(self, node_id: NodeId, incarnation: str, level: int) -> None:
+        if self.delays_elections and self._wait_until == inf:
+            wait_s = COPY_WAIT_S if self._marks.is_copy else WAIT_S
+            self._wait_until = self._devices.clock.monotonic() + wait_s
+            if self._marks.is_copy:
+                logger.info(
+                    "the data directory is a copy, and may be an old one: this node votes when it"
+                    " has met all other nodes, or in %.0f s",
+                    wait_s,
+                )
+        if level < SINCE_LEVEL:
+            self._heard.add(node_id)
+            return
+        self._readers[node_id] = bytes.fromhex(incarnation)
+        self._send(node_id, self._own, *self._marks.peers.values())
+
+    def disconnected(self, node_id: NodeId) -> None:
+        self._readers.pop(node_id, None)
+
+    def receive(self, sender: NodeId, message: list[object]) -> None:
+        """Raises MalformedMessageError."""
+        for mark in map(_mark_of, message[1:]):
+            if mark.incarnation == self._own.incarnation:
+                self._check(sender, mark)
+            else:
+                self._learn(sender, mark)
+        self._heard.add(sender)
+        self._end_delay()
+
+    def tick(self) -> None:
+        now, marks, devices = self._devices.clock.monotonic(), self._marks, self._devices
+        self._end_delay()
+        if now >= self._send_at and marks.batch != self._own.last:
+            self._send_at = now + PULSE_S
+            self.announce()
+        is_due = now >= self._sync_at or marks.sequence != self._synced_sequence
+        if is_due and marks.is_dirty and (self._syncing is None or self._syncing.done()):
+            self._sync_at, self._synced_sequence = now + SYNC_EVERY_S, marks.sequence
+            executor = devices.checkpoint_executor or devices.snapshot_executor
+            self._syncing = executor.submit(marks.sync)
+
+    def announce(self) -> None:
+        """Queues this node's mark for its peers; it leaves with the next pulse at the latest."""
+        self._own = self._own._replace(last=self._marks.batch)
+        for node_id in self._readers:
+            self._send(node_id, self._own)
+
+    def _check(self, sender: NodeId, mark: Mark) -> None:
+        own = self._own
+        if mark.start_id != own.start_id and mark.last > own.first:
+            self._marks.note_lost(mark.last)
+            self.loss = (
+                f"node {sender} knows that this node had synced batch {mark.last} of its log, which"
+                f" ended with batch {own.first} at this start: the data directory is an old copy,"
+                " or its disk has lost writes"
+            )
+
+    def _learn(self, sender: NodeId, mark: Mark) -> None:
+        peers = self._marks.peers
+        known, is_direct = (
+            peers.get(mark.incarnation),
+            self._readers.get(sender) == mark.incarnation,
+        )
+        if known is None:
+            is_news = is_direct or len(peers) < PEERS_MAX
+        else:
+            # A start that has lost batches must not replace the proof of that.
+            continues = mark.start_id == known.start_id or mark.first >= known.last
+            is_news = continues and mark.last > known.last
+        if is_news:
+            self._marks.note_peer(mark)
+        if not is_direct:
+            for node_id, incarnation in self._readers.items():
+                if incarnation == mark.incarnation:
+                    self._send(node_id, mark)
+
+    def _end_delay(self) -> None:
+        if self.delays_elections and not self.loss:
+            has_all = self._heard.issuperset(self._topology.document.nodes)
+            if has_all or self._devices.clock.monotonic() >= self._wait_until:
+                self.delays_elections = False
+                self._marks.accept_location()
+
+    def _send(self, node_id: NodeId, *marks: Mark) -> None:
+        self._devices.network.send(node_id, [MARKS, *map(list, marks)])
+
+
+def _mark_of(row: object) -> Mark:
+    match row:
+        case [bytes(incarnation), int(start_id), int(first), int(last), *_]:
+            if len(incarnation) == _INCARNATION_BYTES and start_id >= 0 and 0 <= first <= last:
+                return Mark(incarnation, start_id, first, last)
+    raise MalformedMessageError("a log mark of an unknown form")

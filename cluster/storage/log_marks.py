@@ -1,0 +1,164 @@
+"""`log.marks`: how far the log of this node, and those of its peers, are known to have been synced.
+
+A mark is written after the sync that it describes, and nothing waits for its own. So it may be too
+low or missing, but never too high. Each has a slot with a checksum, which is overwritten in place.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from contextlib import suppress
+from struct import Struct
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from cluster.storage.files import NO_SPACE, DiskFile
+from flo.wire.crc import crc32
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from cluster.storage.files import File
+
+logger = logging.getLogger("flo.storage")
+
+MARKS_FILE: Final = "log.marks"
+PEERS_MAX: Final = 1024
+_FIELDS: Final = Struct("<16sQQQ20x")
+_CRC: Final = Struct("<I")
+_SLOT_BYTES: Final = 64
+_END_SLOT: Final = 0
+_DIRECTORY_SLOT: Final = 1
+_FIRST_PEER_SLOT: Final = 2
+
+
+class Mark(NamedTuple):
+    """What a node has reported of its log, in batch numbers."""
+
+    incarnation: bytes
+    start_id: int
+    """Random for each start of the node."""
+    first: int
+    """The last batch that this start has found."""
+    last: int
+
+
+class LogMarks:
+    """Without a `file` they are kept in memory. `location` differs in a copy of the file."""
+
+    def __init__(self, file: File | None, location: int = 0) -> None:
+        self._file = file
+        self._location = location
+        self._has_warned = False
+        self.is_dirty = False
+        nbytes = (_FIRST_PEER_SLOT + PEERS_MAX) * _SLOT_BYTES
+        data = b"" if file is None else file.read_at(0, nbytes)
+        end, directory = _unpack(data, _END_SLOT), _unpack(data, _DIRECTORY_SLOT)
+        self.batch: int = end[1]
+        self.sequence: int = end[2]
+        self.segment_bytes: int = end[3]
+        """The last synced batch of this node, its segment, and the size of that."""
+        self._accepted_location: int = directory[1]
+        self.reported_batch: int = directory[2]
+        """Unless 0, a batch that a peer knows of, and that this directory has lost."""
+        self.peers: dict[bytes, Mark] = {}
+        self._slots: dict[bytes, int] = {}
+        for slot in range(_FIRST_PEER_SLOT, len(data) // _SLOT_BYTES):
+            incarnation, start_id, first, last = _unpack(data, slot)
+            if incarnation:
+                self.peers[incarnation] = Mark(incarnation, start_id, first, last)
+                self._slots[incarnation] = slot
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether the file was copied since `accept_location`."""
+        return self._accepted_location not in (0, self._location)
+
+    def accept_location(self) -> None:
+        if self._accepted_location != self._location:
+            self._accepted_location = self._location
+            self._write(_DIRECTORY_SLOT, b"", self._location, self.reported_batch, 0)
+
+    def note_synced(self, batch: int, sequence: int, segment_bytes: int) -> None:
+        """Called by the thread that has synced the log."""
+        self.batch, self.sequence, self.segment_bytes = batch, sequence, segment_bytes
+        self._write(_END_SLOT, b"", batch, sequence, segment_bytes)
+
+    def note_lost(self, batch: int) -> None:
+        self.reported_batch = batch
+        self._write(_DIRECTORY_SLOT, b"", self._accepted_location, batch, 0)
+
+    def note_peer(self, mark: Mark) -> None:
+        """Beyond `PEERS_MAX`, it replaces the mark that has been unchanged for the longest time."""
+        key = mark.incarnation
+        if self.peers.pop(key, None) is None:
+            if len(self.peers) >= PEERS_MAX:
+                oldest = next(iter(self.peers))
+                del self.peers[oldest], self._slots[oldest]
+            slots = set(range(_FIRST_PEER_SLOT, _FIRST_PEER_SLOT + len(self._slots) + 1))
+            self._slots[key] = min(slots - set(self._slots.values()))
+        self.peers[key] = mark
+        self._write(self._slots[key], key, mark.start_id, mark.first, mark.last)
+
+    def sync(self) -> None:
+        """Blocks; may run in any thread."""
+        if self._file is not None and self.is_dirty:
+            self.is_dirty = False
+            try:
+                self._file.sync()
+            except OSError as error:
+                self._warn(error)
+
+    def close(self) -> None:
+        if self._file is not None:
+            self._file.close()
+            self._file = None
+
+    def _write(self, slot: int, key: bytes, first: int, second: int, third: int) -> None:
+        if self._file is not None:
+            fields = _FIELDS.pack(key, first, second, third)
+            try:
+                self._file.write_at(slot * _SLOT_BYTES, fields + _CRC.pack(crc32(fields)))
+            except OSError as error:
+                self._warn(error)
+            self.is_dirty = True
+
+    def _warn(self, error: OSError) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            logger.warning("cannot write %s, which detects lost entries: %s", MARKS_FILE, error)
+
+
+def open_marks(data_dir: Path) -> LogMarks:
+    """Creates the file if it is missing and the disk has space. Raises OSError."""
+    try:
+        descriptor = os.open(data_dir / MARKS_FILE, os.O_RDWR | os.O_CREAT, 0o600)
+    except OSError as error:
+        if error.errno not in NO_SPACE:
+            raise
+        return LogMarks(None)
+    try:
+        inodes = f"{os.fstat(descriptor).st_ino} {data_dir.stat().st_ino}"
+        return LogMarks(DiskFile(descriptor), 1 + crc32(inodes.encode()))
+    except OSError:
+        os.close(descriptor)
+        raise
+
+
+def marked_batch(data_dir: Path) -> int:
+    """The last batch that the log of a stopped node should have; 0 if that is unknown."""
+    data = b""
+    with suppress(OSError):
+        data = (data_dir / MARKS_FILE).read_bytes()
+    return max(_unpack(data, _END_SLOT)[1], _unpack(data, _DIRECTORY_SLOT)[2])
+
+
+def _unpack(data: bytes, slot: int) -> tuple[bytes, int, int, int]:
+    """A missing or damaged slot is empty."""
+    start = slot * _SLOT_BYTES
+    fields = data[start : start + _FIELDS.size]
+    crc = data[start + _FIELDS.size : start + _SLOT_BYTES]
+    if crc != _CRC.pack(crc32(fields)):
+        return b"", 0, 0, 0
+    key, first, second, third = _FIELDS.unpack(fields)
+    return key, first, second, third
