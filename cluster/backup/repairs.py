@@ -269,9 +269,12 @@ class Repairs:
         """Those that are alive, the leader first. A state has only committed entries, so its
         replica needs neither a leader nor a majority."""
         nodes, rejected = self._peers(number), self._rejected.get(number)
-        if rejected is not None:  # Unless all that agreed have left the partition.
-            nodes = [node for node in nodes if node in rejected.sources] or nodes
         alive = [node for node in nodes if self._pulses.is_alive(node)]
+        if rejected is not None:
+            agreed = [node for node in alive if node in rejected.sources]
+            # A differing state waits for them, unless they have all left the partition.
+            if agreed or (rejected.differs and not set(nodes).isdisjoint(rejected.sources)):
+                alive = agreed
         return sorted(alive, key=lambda node: number not in self._pulses.peers[node].leads)
 
     def _begin(self, number: int, partition: Partition) -> None:

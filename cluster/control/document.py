@@ -81,8 +81,8 @@ class Document(NamedTuple):
         return len(self.plan) - 1
 
     def can_spare_replica(self, partition: int) -> bool:
-        """Whether a node can wait for a peer's copy of a damaged state: the other planned voters
-        are a majority. It cannot do without the control partition."""
+        """Whether a node needs no snapshot to rebuild a damaged state: the other planned voters
+        are a majority while it waits for their copy. The control partition always keeps one."""
         return partition != CONTROL and self.plan[partition].voter_count > 2
 
     def siblings(self, node_id: int) -> tuple[int, ...]:

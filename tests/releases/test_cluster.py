@@ -8,6 +8,7 @@ import pytest
 from bench.harness.local_cluster import LocalCluster
 from cluster.levels import NEWEST
 from flo import FloClient
+from flo._verify import verify_cluster
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
 from tests.releases.comparing import (
     lasting,
@@ -36,6 +37,7 @@ async def test_a_cluster_goes_on_with_all_that_it_had(tmp_path, monkeypatch):
                 await use_queues_and_streams(client)
                 await eventually("the level is raised", partial(is_raised, kept))
                 await traffic.more(200)
+                assert (await verify_cluster(client)).status == "intact"
                 await traffic.stop()
                 found = await seen(client, kept.told["namespaces"], [])
                 if "engine" in kept.told["namespaces"]:

@@ -55,6 +55,8 @@ def verify(settings: Settings, partitions: tuple[int, ...], wait: int, *, as_jso
     \b
     Example: flo cluster verify
     """
+    if as_json:
+        settings.output_format = "json"
     progress = Progress("verified", things="rows")
 
     def show(now: VerifyProgress) -> None:
@@ -70,7 +72,7 @@ def verify(settings: Settings, partitions: tuple[int, ...], wait: int, *, as_jso
             )
         finally:
             progress.clear()
-        if as_json or settings.output_format == "json":
+        if settings.output_format == "json":
             output.print_json(_document(report))
         else:
             _print(report)

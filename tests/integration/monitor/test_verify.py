@@ -14,6 +14,7 @@ from cluster.state.store import Table
 from cluster.storage.lmdb_store import read_copy
 from flo import FloClient
 from flo._verify import verify_cluster
+from tests.backup.restore_kit import client_of, restored
 from tests.integration.monitor.watched import repeating
 from tests.integration.nodes_here import check_written, write
 from tests.support.old_release import MixedCluster
@@ -183,6 +184,18 @@ async def test_a_single_node_verifies_its_rows(one):
     assert await verified(one) == (0, ["intact"])
     add_row(one, 1, value=b"no checksum")
     assert await verified(one) == (1, ["damaged"])
+
+
+@pytest.mark.nightly
+async def test_the_replicas_of_a_restored_cluster_are_equal(three, tmp_path):
+    await write(three, 40, keys=40)
+    await three.order("backup", "create", str(tmp_path / "backup"))
+    await three.stop_all()
+    async with (
+        restored([tmp_path / "backup"], tmp_path / "new", 3) as nodes,
+        client_of(nodes) as client,
+    ):
+        assert (await verify_cluster(client, leader_wait_s=TIMEOUT_S)).status == "intact"
 
 
 @pytest.mark.nightly
