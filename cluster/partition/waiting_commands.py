@@ -164,7 +164,9 @@ class WaitingCommands:
     def has(self, session: int, sequence: int) -> bool:
         """Whether such a command is queued or in the log."""
         staged = [] if self.staging is None else self.staging.batch.commands
-        for commands in [self._queue, staged, *[each.commands for each in self._in_log.waiters]]:
+        deferred = [each.command for each in self.deferred.values()]
+        in_log = [each.commands for each in self._in_log.waiters]
+        for commands in [self._queue, deferred, staged, *in_log]:
             for command in commands:
                 if command[2] == sequence and command[1] == session:
                     return True

@@ -171,6 +171,18 @@ def test_a_pause_of_the_node_does_not_drop_what_was_sent_with_the_end(scene):
     assert client.replies == b":1\r\n:2\r\n+PONG\r\n:3\r\n"
 
 
+def test_a_command_behind_a_long_entry_counts_as_queued(scene):
+    scene.begin(*LONG["transaction"])
+    scene.send("RPUSH jobs a")
+    scene.wait(0.5)
+    commands = scene.partition._commands
+    (deferred,) = commands.deferred.values()
+    assert commands.has(*deferred.command[1:3])
+    assert commands.give_up()[1] == [deferred.waiter]
+    assert commands._room.taken == 0
+    scene.cluster.settle()
+
+
 def test_another_delay_drops_nothing(scene):
     scene.partition.is_held = True
     client = scene.send("RPUSH jobs a")

@@ -317,6 +317,11 @@ CASES = [
         "no worker can take 1 ready run of function charge in namespace shop: why",
     ),
     (
+        _affected([Affected("partition_held_up", "redis0", "EXEC", "", 7, "10.0.0.1:5", 1)]),
+        "partition_held_up",
+        "partition 1: EXEC of Redis client 10.0.0.1:5 in namespace redis0 has held it up",
+    ),
+    (
         _affected([Affected("queue_dead_letters", "shop", "mail", amount=2)]),
         "queue_dead_letters",
         "queue mail in namespace shop has 2 dead letters",
