@@ -56,6 +56,7 @@ nav:
       - operate/backup.md
       - operate/security.md
       - operate/monitoring.md
+      - operate/limits.md
       - operate/upgrade.md
       - operate/performance.md
       - operate/how-flo-is-tested.md

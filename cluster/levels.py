@@ -168,6 +168,9 @@ gaps; there are bitmaps, HyperLogLog, GEO and keyspace notifications."""
 CHUNKED_STRINGS: Final = 20
 """From this level on large Redis strings are stored in chunks."""
 
+QUOTAS: Final = 20
+"""From this level on queues count their bytes, and queues and namespaces can have limits."""
+
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
 """In the number of a LEVEL entry: the cluster is new, and gets the defaults of the level."""

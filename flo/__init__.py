@@ -145,6 +145,8 @@ from flo.namespace_types import (
     NamespaceInfo,
     NamespaceListOptions,
     NamespaceListResult,
+    NamespaceUsage,
+    NamespaceUsageResult,
 )
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.types import (
@@ -189,6 +191,7 @@ from flo.types import (
     QueueListOptions,
     QueueListResult,
     QueueTouchOptions,
+    QueueUsage,
     Ran,
     Reason,
     ScanOptions,
@@ -363,6 +366,8 @@ __all__ = [
     "NamespaceListOptions",
     "NamespaceListResult",
     "NamespaceTooLargeError",
+    "NamespaceUsage",
+    "NamespaceUsageResult",
     "NewKey",
     "NoSuchTransactionError",
     "NodeHealth",
@@ -391,6 +396,7 @@ __all__ = [
     "QueueListResult",
     "QueueMessageHandler",
     "QueueTouchOptions",
+    "QueueUsage",
     "QueueWorker",
     "QueueWorkerOptions",
     "Ran",

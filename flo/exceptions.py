@@ -343,7 +343,8 @@ class UnavailableError(ServerError):
 
 
 class RateLimitedError(ServerError):
-    """Too many requests per second: slow down."""
+    """A queue or namespace is at the limit that the message names, or there are too many requests
+    per second: slow down."""
 
     retryable = True
     default_message = "Request rate limit exceeded"

@@ -39,3 +39,32 @@ class NamespaceListResult:
 
     namespaces: list[NamespaceInfo]
     cursor: bytes | None
+
+
+@dataclass
+class NamespaceUsage:
+    """The approximate size of a namespace in one replica of all partitions, and its limit.
+
+    `used_bytes` is the sum of the four kinds of data, as of `counted_at_ms` or later. `max_bytes`
+    is None without a limit. `complete` is false if a change of the limit has not reached all
+    partitions: set it again.
+    """
+
+    name: str
+    used_bytes: int
+    key_bytes: int
+    queue_bytes: int
+    stream_bytes: int
+    run_bytes: int
+    max_bytes: int | None
+    counted_at_ms: int
+    complete: bool = True
+
+
+@dataclass
+class NamespaceUsageResult:
+    """Namespaces, largest first. The sizes lack `uncounted` partitions, whose first count is still
+    in progress."""
+
+    namespaces: list[NamespaceUsage]
+    uncounted: int

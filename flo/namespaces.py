@@ -18,13 +18,22 @@ from flo.namespace_types import (
     NamespaceInfo,
     NamespaceListOptions,
     NamespaceListResult,
+    NamespaceUsage,
+    NamespaceUsageResult,
 )
-from flo.wire.limits import NAMESPACES_MAX
+from flo.wire.limits import NAMESPACES_MAX, QUOTA_MAX
 from flo.wire.messages.kv import NamespaceList, NamespacePage, NamespaceSet
+from flo.wire.messages.usage import (
+    NamespaceLimit,
+    NamespaceUsageRead,
+    NamespaceUsed,
+    PartitionUsage,
+)
 from flo.wire.status import Ran, Reason
 
 HISTORY_BYTES_MAX = 1 << 40
 """More than 64 versions of any size take."""
+_RECOUNT_PAUSES_S = (0.0, 0.05, 0.05, 0.1, 0.2, 0.4, 0.4, 0.8)
 
 
 class NamespaceOperations:
@@ -75,6 +84,56 @@ class NamespaceOperations:
         )
         _raise_failures(name, outcomes)
 
+    async def set_limit(
+        self, name: str, *, max_bytes: int, timeout_ms: Duration | None = None
+    ) -> None:
+        """Limits the size of a namespace; 0 removes the limit.
+
+        Once it is reached, writes that add data raise RateLimitedError. The limit is approximate.
+        This needs the right `admin` in all namespaces. After an UnavailableError, repeat the call.
+
+        Example:
+            await client.namespaces.set_limit("cache", max_bytes=10 << 30)
+        """
+        nbytes = within("max_bytes", max_bytes, 0, QUOTA_MAX)
+        namespace, caller = encode_namespace(name), self._caller()
+        calls = [
+            caller.call(NamespaceLimit(namespace, it, nbytes), partition=it, timeout_ms=timeout_ms)
+            for it in range(caller.partition_count)
+        ]
+        _raise_failures(name, await asyncio.gather(*calls, return_exceptions=True))
+
+    async def usage(
+        self, name: str | None = None, *, stale: bool = False, timeout_ms: Duration | None = None
+    ) -> NamespaceUsageResult:
+        """Returns the size and limit of one namespace, or of all that the key may read.
+
+        Nodes count in the background. The call waits up to 2 s for a count that includes all
+        earlier writes, and then returns the latest one. With `stale` it does not wait.
+        `timeout_ms` applies to each of its requests.
+
+        Example:
+            for each in (await client.namespaces.usage()).namespaces:
+                print(each.name, each.used_bytes, each.max_bytes)
+        """
+        namespace, caller = b"" if name is None else encode_namespace(name), self._caller()
+
+        async def read(partition: int, least_index: int) -> PartitionUsage:
+            body = NamespaceUsageRead(partition, namespace, least_index)
+            result = await caller.call(body, partition=partition, timeout_ms=timeout_ms)
+            return cast(PartitionUsage, result)
+
+        async def count(partition: int) -> PartitionUsage:
+            first = found = await read(partition, 0)
+            for pause_s in _RECOUNT_PAUSES_S:
+                if stale or found.counted_index >= first.applied_index:
+                    break
+                await asyncio.sleep(pause_s)
+                found = await read(partition, first.applied_index)
+            return found
+
+        return _summed(await asyncio.gather(*map(count, range(caller.partition_count))))
+
     async def list(
         self, options: NamespaceListOptions | None = None, *, timeout_ms: Duration | None = None
     ) -> NamespaceListResult:
@@ -98,6 +157,24 @@ class NamespaceOperations:
             )
         )
         return _merged(cast("Sequence[NamespacePage]", pages), limit)
+
+
+def _summed(partitions: Sequence[PartitionUsage]) -> NamespaceUsageResult:
+    shares: dict[bytes, list[NamespaceUsed]] = {}
+    for partition in partitions:
+        for row in partition.namespaces:
+            shares.setdefault(row.name, []).append(row)
+    times = [each.counted_at_ms for each in partitions if each.counted_index]
+    found: list[NamespaceUsage] = []
+    for name, rows in shares.items():
+        keys, queues, streams, runs = map(sum, zip(*(row[2:] for row in rows), strict=True))
+        sizes = (keys + queues + streams + runs, keys, queues, streams, runs)
+        limits = [row.max_bytes for row in rows]
+        limit, at_ms = max(limits), min(times, default=0)
+        complete = not limit or limits.count(limit) == len(partitions)
+        found.append(NamespaceUsage(decode_key(name), *sizes, limit or None, at_ms, complete))
+    found.sort(key=lambda each: (-each.used_bytes, each.name))
+    return NamespaceUsageResult(found, len(partitions) - len(times))
 
 
 def _merged(pages: Sequence[NamespacePage], limit: int) -> NamespaceListResult:

@@ -36,6 +36,7 @@ from flo._worker.acks import QueueDesk
 from flo._worker.consuming import Consumption
 from flo._worker.leases import LEASE_MS
 from flo.argument_types import Duration, Payload
+from flo.exceptions import ValidationError
 from flo.queue_types import (
     AckOptions,
     Delivery,
@@ -54,11 +55,13 @@ from flo.queue_types import (
     QueueListOptions,
     QueueListResult,
     QueueTouchOptions,
+    QueueUsage,
 )
-from flo.wire.limits import LEASE_MS_MAX, QUEUE_ATTEMPTS_MAX, TTL_MS_MAX
+from flo.wire.limits import LEASE_MS_MAX, QUEUE_ATTEMPTS_MAX, QUOTA_MAX, TTL_MS_MAX
 from flo.wire.messages import queue as wire
 from flo.wire.messages.core import Body, Deleted, Result
 from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.usage import QueueLimit, QueueUsageRead, QueueUsed
 
 _FOLLOW_BLOCK_MS = 30_000
 
@@ -436,6 +439,43 @@ class QueueOperations:
             await self._write(body, name, timeout_ms)
         if retries is not None:
             await self._write(wire.QueueSetRetries(namespace, name, retries), name, timeout_ms)
+
+    async def set_limits(
+        self,
+        queue: str,
+        *,
+        max_messages: int | None = None,
+        max_bytes: int | None = None,
+        namespace: str | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> None:
+        """Limits the messages and payload bytes of a queue, and creates it if needed.
+
+        0 removes a limit, and None leaves it as it is. An enqueue that would exceed one raises
+        RateLimitedError. Dead letters do not count. This needs the right `admin`.
+
+        Example:
+            await client.queue.set_limits("mail", max_messages=100_000, max_bytes=1 << 30)
+        """
+        if max_messages is None and max_bytes is None:
+            raise ValidationError("no limit is given: set max_messages or max_bytes; 0 removes one")
+        messages = within_if_given("max_messages", max_messages, 0, QUOTA_MAX)
+        nbytes = within_if_given("max_bytes", max_bytes, 0, QUOTA_MAX)
+        space, name = self._place(queue, namespace)
+        await self._write(QueueLimit(space, name, messages, nbytes), name, timeout_ms)
+
+    async def usage(
+        self, queue: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
+    ) -> QueueUsage:
+        """Returns the messages and payload bytes of a queue, with its limits.
+
+        Example:
+            print((await client.queue.usage("mail")).payload_bytes)
+        """
+        space, name = self._place(queue, namespace)
+        result = await self._read(QueueUsageRead(space, name), name, timeout_ms)
+        count, nbytes, max_messages, max_bytes = cast(QueueUsed, result)
+        return QueueUsage(decode_key(name), count, nbytes, max_messages or None, max_bytes or None)
 
     async def _take(
         self,

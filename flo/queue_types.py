@@ -199,3 +199,17 @@ class QueueListResult:
     def has_more(self) -> bool:
         """Whether there are further queues."""
         return self.cursor is not None
+
+
+@dataclass
+class QueueUsage:
+    """What a queue holds, without its dead letters, and its limits; None stands for no limit.
+
+    `payload_bytes` is None until the messages from before level 20 are counted.
+    """
+
+    name: str
+    messages: int
+    payload_bytes: int | None
+    max_messages: int | None
+    max_bytes: int | None

@@ -62,6 +62,7 @@ from flo.queue_types import QueueItem as QueueItem
 from flo.queue_types import QueueListOptions as QueueListOptions
 from flo.queue_types import QueueListResult as QueueListResult
 from flo.queue_types import QueueTouchOptions as QueueTouchOptions
+from flo.queue_types import QueueUsage as QueueUsage
 from flo.stream_types import GroupInfo as GroupInfo
 from flo.stream_types import GroupMember as GroupMember
 from flo.stream_types import GroupMode as GroupMode

@@ -26,6 +26,7 @@ from cluster.gate.admission import Admission
 from cluster.levels import ACCESS, CHECKPOINTS, LARGE_REDIS, LEVELS
 from cluster.membership.leadership import Leadership
 from cluster.partition.alarm import Alarm
+from cluster.partition.cluster_usage import ClusterUsage
 from cluster.partition.postman import Postman
 from cluster.partition.space_admission import DiskBudget
 from cluster.partition.storing import Storing
@@ -41,6 +42,7 @@ from cluster.services.access import Access, gate_of
 from cluster.services.access_calls import AccessCalls
 from cluster.services.router import Router
 from cluster.services.scan_cursors import ScanCursors
+from cluster.services.usage_reports import UsageReports
 from cluster.storage.files import DiskFailed, free_bytes, is_disk_failure
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_errors import WalFailed
@@ -48,6 +50,7 @@ from cluster.upkeep.checkpointing import Checkpointing
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import INSTALLING, Compaction
 from cluster.upkeep.lull import Lull
+from cluster.upkeep.metering import Metering
 from cluster.upkeep.reclaiming import Reclaiming
 from cluster.upkeep.reserve import Reserve
 from cluster.util.clock import Pauses
@@ -160,6 +163,8 @@ class Assembly:
             self.groups, self._handler.pulses, self.turns, devices.network, clock
         )
         self.lull = Lull(clock)
+        self.usage = ClusterUsage(self._topology.partition_count)
+        self.metering = Metering(self.partitions, clock)
         self.storing = Storing(self.groups, clock)
         self.upgrade = Upgrade(
             config.node_id,
@@ -240,6 +245,8 @@ class Assembly:
         self.postman = Postman(
             self.partitions, self.dispatcher, devices.clock, config.limits.batch_bytes_max
         )
+        calls = self._handler.calls
+        self._usage_reports = UsageReports(self.usage, self.partitions, calls, self.dispatcher)
         self.describe = NodeDescription(
             topology=self._topology,
             partitions=self.partitions,
@@ -326,6 +333,7 @@ class Assembly:
         if number != CONTROL:
             self.partitions[number] = partition
             partition.space.budget = self.disk_budget
+            partition.space.usage, partition.space.number = self.usage, partition.partition_id
         return partition
 
     def want_control(self) -> Refusal | None:
@@ -481,9 +489,11 @@ class Assembly:
             self.upgrade.tick()
             has_work = self.compaction.has_work or self.storing.is_behind
             has_work = has_work or bool(self.reclaiming.left) or self.repairs.has_work
-            self.lull.tick(self.turns.count, has_work=has_work)
+            self.lull.tick(self.turns.count, has_work=has_work or self.metering.has_work)
             if not self.lull.spares_tick:
                 self.storing.tick()
+                self.metering.tick()
+                self._usage_reports.tick()
                 self.reclaiming.tick()
                 self.checkpointing.tick()
                 self.compaction.tick()

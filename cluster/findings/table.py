@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
-from cluster.findings import applications
+from cluster.findings import applications, usage
 from cluster.findings.access import (
     ENDING_DAYS,
     ended,
@@ -342,6 +342,14 @@ TABLE: tuple[Row, ...] = (
         frozen,
         UNFREEZE,
         is_lasting=True,
+    ),
+    Row(
+        usage.LARGEST,
+        "advisory",
+        "a disk is filling or full: the three largest namespaces, queues and streams",
+        usage.largest,
+        usage.HELPS,
+        is_logged=False,
     ),
     Row(
         applications.FAILING,

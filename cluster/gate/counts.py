@@ -9,7 +9,7 @@ from bisect import bisect_left
 from time import monotonic
 from typing import Final
 
-from cluster.gate.refusals import TURNED_AWAY
+from cluster.gate.refusals import TURNED_AWAY, is_over_limit
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import FROZEN_STATUS, Ran, Reason, Refusal, Status
 
@@ -22,7 +22,7 @@ OWN: Final = "node"
 """The door of requests that a node makes for itself."""
 RESP: Final = "resp"
 DOORS: Final = ("flo", RESP, "http", "websocket")
-REASONS: Final = ("overload", "disk", "no_leader", "level", "frozen")
+REASONS: Final = ("overload", "disk", "no_leader", "level", "frozen", "limit")
 NOT_TIMED: Final = 0.0
 """In place of the start of a request that may block."""
 
@@ -116,6 +116,8 @@ class Tally:
 
 def _reason_of(refusal: Refusal) -> str:
     """One of `REASONS`; empty if the request itself was wrong."""
+    if is_over_limit(refusal):
+        return "limit"
     if refusal.status == Status.OVERLOADED:
         return "overload"
     if refusal.reason == Reason.WRITES_STOPPED:

@@ -24,6 +24,7 @@ from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from flo.wire.messages.queue import QueueDelete, QueueDlqPurge, QueuePurge
 from flo.wire.messages.run import Commit, RunReport, TxnCommitPosts
 from flo.wire.messages.stream import StreamDelete
+from flo.wire.messages.usage import NamespaceLimit, NamespaceUsageRead, QueueLimit
 from flo.wire.registry import OP_OF_REQUEST
 
 if TYPE_CHECKING:
@@ -39,6 +40,8 @@ AUDITED: Final[dict[type, tuple[str, ...]]] = {
     StreamDelete: ("stream",),
     GroupDlqPurge: ("stream", "group"),
     NamespaceSet: (),
+    NamespaceLimit: (),
+    QueueLimit: ("queue",),
     ImportRows: (),
 }
 """What needs `admin` outside of the control partition, with the fields that name its object."""
@@ -74,6 +77,11 @@ def _writes_everywhere(_body: object) -> list[Need]:
 def _export(body: ExportRead) -> list[Need]:
     """Every export first waits for undelivered posts, of which it is told only numbers."""
     return [] if body.after == OF_POSTS else [(READ, body.namespace or None)]
+
+
+def _usage(body: NamespaceUsageRead) -> list[Need]:
+    """Without a name, the answer has only the namespaces that the key may read."""
+    return [(READ, body.name)] if body.name else []
 
 
 def _with_posts(body: Commit | TxnCommitPosts | RunReport | SystemCommit) -> list[Need]:
@@ -119,6 +127,8 @@ _SPECIAL: Final[dict[type, Callable[[Any], list[Need]]]] = {
     wire.ClusterStatusRequest: _status,
     wire.OpenSession: _any_key,
     NamespaceList: _any_key,
+    NamespaceUsageRead: _usage,
+    NamespaceLimit: _all_rights,
     ExportRead: _export,
     ImportRows: _all_rights,
     EngineTake: _writes_everywhere,

@@ -7,9 +7,9 @@ Partitions answer with codes, because answers travel between nodes of different 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
-from cluster.state.commands import GROUP_LOCKED
+from cluster.state.commands import GROUP_LOCKED, OVER_LIMIT, QUEUE_FULL
 from flo.wire.messages.access import RIGHT_NAMES
 from flo.wire.status import FROZEN_STATUS, Ran, Reason, Refusal, Status
 
@@ -218,6 +218,38 @@ def no_session(cause: Result | Refusal) -> Refusal:
     return Refusal(reason, Ran.NO, f"no session could be opened: {message}")
 
 
+# --- limits that an operator has set ---
+
+
+def over_limit(message: str) -> Refusal:
+    # Clients of every release raise this status at once, and as retryable.
+    return Refusal(Reason.UNCLASSIFIED, Ran.NO, message, Status.RATE_LIMITED)
+
+
+def is_over_limit(refusal: Refusal) -> bool:
+    is_limited = refusal.reason == Reason.UNCLASSIFIED and refusal.status == Status.RATE_LIMITED
+    return is_limited and refusal is not TOO_MANY_WRONG_KEYS
+
+
+def queue_full(result: Sequence[Any]) -> str:
+    """The message for a `QUEUE_FULL` result."""
+    namespace, _, name = result[1].decode(errors="replace").partition("\x00")
+    unit, limit, used, added = result[2].decode(), result[3], result[4], result[5]
+    remedy = "send less at once" if added > limit else "retry when consumers have caught up"
+    return (
+        f"the queue {name[:64]!r} in namespace {namespace!r} holds {used} {unit}, and {added} more"
+        f" would exceed its limit max_{unit}={limit}: {remedy}, or raise the limit with"
+        " `flo queue limit`"
+    )
+
+
+def namespace_full(namespace: bytes, limit: int) -> str:
+    return (
+        f"the namespace {namespace.decode(errors='replace')!r} has reached its limit"
+        f" max_bytes={limit}: consume or delete data, or raise the limit with `flo namespace limit`"
+    )
+
+
 # --- codes of a partition ---
 
 _REASONS = frozenset(int(reason) for reason in Reason)
@@ -265,6 +297,10 @@ def refusal_of(result: Result) -> Refusal:
     A text after the code says why, where one code has several causes.
     """
     code = cast(int, result[0])
+    if code == OVER_LIMIT:
+        return over_limit(cast(bytes, result[1]).decode())
+    if code == QUEUE_FULL:
+        return over_limit(queue_full(result))
     if code == GROUP_LOCKED:
         text = "the group is exclusive, and as many consumers stand by as it allows"
         return Refusal(Reason.UNCLASSIFIED, Ran.NO, text, Status.GROUP_LOCKED)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.findings.rows import listed
 from cluster.gate.counts import Histogram
-from cluster.monitor import readings
+from cluster.monitor import readings, usage
 from cluster.monitor.access import AccessWatch, with_control
 from cluster.monitor.backups import with_last_cut
 from cluster.monitor.disk import DiskWatch
@@ -124,7 +124,7 @@ class Monitor:
             busy=self._busy.look(now),
             stalled=self._copies.look(now),
             restarting=self._restarts.look(now),
-            affected=self._hold_ups.look(now) + self._work.affected,
+            affected=self._hold_ups.look(now) + self._work.affected + usage.largest(self._sources),
         )
         describe.traffic = traffic_of(self._parts.router.admission.counts, now - self._started_at)
         self._hear_others(now)
@@ -286,6 +286,7 @@ class Monitor:
             readings.read_node(sources, found)
             self._count_ends(self._clock.monotonic())
             readings.read_ends(self._ends, only, found)
+            usage.read_namespaces(sources, only, found)
             found.add("flo_snapshot_bytes", (), self._disk.snapshot_bytes())
             found.add_histogram("flo_event_loop_delay_seconds", (), self._delays)
         return survey, found

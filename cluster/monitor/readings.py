@@ -135,8 +135,15 @@ def read_survey(survey: "Survey", led: set[int], into: Readings) -> None:
     for _, names, counts, number in survey.queues.entries:
         if number in led:
             labels = [text_of(name) for name in names]
-            for state, count in zip(_QUEUE_STATES, counts, strict=True):
+            for state, count in zip(_QUEUE_STATES, counts[:4], strict=True):
                 into.add("flo_queue_messages", (*labels, state), count)
+            nbytes, max_messages, max_bytes = counts[4:]
+            if nbytes >= 0:
+                into.add("flo_queue_bytes", tuple(labels), nbytes)
+            if max_messages:
+                into.add("flo_queue_limit_messages", tuple(labels), max_messages)
+            if max_bytes:
+                into.add("flo_queue_limit_bytes", tuple(labels), max_bytes)
     for _, names, counts, number in survey.groups.entries:
         if number in led:
             labels = [text_of(name) for name in names]

@@ -50,8 +50,15 @@ class Largest:
         self.entries: list[Entry] = []
         self.omitted = 0
 
-    def add(self, names: tuple[bytes, ...], counts: tuple[int, ...], partition: int) -> None:
-        entry = (sum(counts), names, counts, partition)
+    def add(
+        self,
+        names: tuple[bytes, ...],
+        counts: tuple[int, ...],
+        partition: int,
+        more: tuple[int, ...] = (),
+    ) -> None:
+        """`more` is kept after the counts, but does not affect the rank."""
+        entry = (sum(counts), names, counts + more, partition)
         if len(self.entries) < SHOWN_MAX:
             heappush(self.entries, entry)
         else:
@@ -65,7 +72,7 @@ class Survey:
     def __init__(self, functions: FunctionRuns) -> None:
         self.functions = functions
         self.queues = Largest()
-        """Ready, delayed, leased and dead messages."""
+        """Ready, delayed, leased and dead messages; bytes, or -1 if unknown; both limits."""
         self.groups = Largest()
         """Lag, pending records and dead letters."""
         self.runs: dict[int, list[int]] = {}
@@ -94,7 +101,9 @@ class Survey:
             if kind == QUEUE_KIND:
                 queue = decode_queue(record.value)
                 counts = (queue.ready, queue.delayed, queue.leased, queue.dead)
-                self.queues.add(names_in(full), counts, number)
+                nbytes = -1 if queue.uncounted else queue.held_bytes
+                limits = partition.replica.quotas.queues.get(full, (0, 0))
+                self.queues.add(names_in(full), counts, number, (nbytes, *limits))
             elif kind == GROUP_KIND:
                 self._add_group(number, txn, full, record.value)
             else:

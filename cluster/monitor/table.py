@@ -15,6 +15,7 @@ Series: TypeAlias = tuple[tuple[str, ...], tuple[float, ...]]
 histogram, each without the lower ones, and its sum."""
 
 _DOOR, _PARTITION, _NODE = ("door",), ("partition",), ("node",)
+_QUEUE = ("namespace", "queue")
 _GROUP = ("namespace", "stream", "group")
 
 METRICS: tuple[Metric, ...] = (
@@ -114,6 +115,16 @@ METRICS: tuple[Metric, ...] = (
         ("namespace", "queue", "state"),
         "Messages in a queue, at its leader",
     ),
+    Metric("flo_queue_bytes", "gauge", _QUEUE, "Payload bytes of a queue, without dead letters"),
+    Metric("flo_queue_limit_messages", "gauge", _QUEUE, "A queue's limit of messages, if any"),
+    Metric("flo_queue_limit_bytes", "gauge", _QUEUE, "A queue's limit of bytes, if any"),
+    Metric(
+        "flo_namespace_bytes",
+        "gauge",
+        ("namespace",),
+        "Size in the partitions that this node leads, of limited namespaces and the 1,000 largest",
+    ),
+    Metric("flo_namespace_limit_bytes", "gauge", ("namespace",), "A namespace's limit, if any"),
     Metric(
         "flo_group_lag_records", "gauge", _GROUP, "Records that a group has not read, at its leader"
     ),

@@ -9,7 +9,7 @@ from cluster.levels import RUNS
 from cluster.partition.transactions import PROPOSE
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transaction.layouts import TXN_COMMIT
-from cluster.state.commands import BELOW_FLOOR, FROZEN, SESSION_UNKNOWN
+from cluster.state.commands import BELOW_FLOOR, FROZEN, OVER_LIMIT, SESSION_UNKNOWN
 from flo.wire.runs.run_ops import COMMIT
 from flo.wire.status import Reason
 
@@ -34,6 +34,7 @@ _NOT_RUN = (
     SESSION_UNKNOWN,
     BELOW_FLOOR,
     FROZEN,
+    OVER_LIMIT,
 )
 """Results which mean that the commit did not run: the transaction stays open."""
 

@@ -155,7 +155,7 @@ class Partition:
             waiter.on_result(self.applying.refusal if self.disk_full else (Reason.SHARD_BUSY,))
         elif command[0] in SINCE and self.refuse_new(self, command):
             TooNew(partial(self.refuse_new, self, command), waiter).confirm(self.read)
-        elif self.space.budget.full or size > self.space.budget.left:
+        elif self.space.budget.full or size > self.space.budget.left or self.space.has_limits:
             self.space.submit(command, size, waiter)
         elif self._commands.add(command, size, waiter):
             self.space.budget.left -= size
@@ -444,7 +444,7 @@ class Partition:
                         waiter.on_unknown()
                     self.replica.fail_at(entry.index, error)
                 assert len(answers) == len(proposed.waiters), "each command has one result"
-                if self.space.budget.full:
+                if self.space.budget.full or self.replica.quotas.namespaces:
                     self.space.note_applied(proposed.commands, answers)
                 for place, waiter in enumerate(proposed.waiters):
                     waiter.on_result(answers[place])

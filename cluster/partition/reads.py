@@ -331,6 +331,8 @@ class PartitionReads:
         view = View(txn, stamp_ms, now_ms, due_ms, level=replica.level, recent=replica.recent)
         view.partition, view.partition_count = self._partition_id, replica.partition_count
         view.rests = self._first_try.rests
+        view.meter, view.quotas = replica.meter, replica.quotas
+        view.applied_index = replica.applied_index
         return view
 
     def query(self, view: View, code: int, args: Sequence[object]) -> Result:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, cast
 
 from cluster.partition.progress import CountedReads, CountedWrites, Progress
 from cluster.primitives.redis.rounds import Round
+from cluster.primitives.usage.meter import Meter
 from cluster.raft.configuration import Configuration, decode_configuration
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.kv.notifier import Notifier
     from cluster.primitives.runs.end_counts import EndCounts
+    from cluster.primitives.usage.quotas import Quotas
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
     from cluster.state.recent import RecentChanges
@@ -150,6 +152,8 @@ class Replica:
             read_configuration(txn)  # Damage that is found now makes a start rebuild the state.
         self.stored_index = machine.applied_index
         """The last entry whose changes are in the store."""
+        self.quotas: Quotas = cast("Context", machine.context).quotas
+        self.meter = Meter(self.stored_index)
         self.uncheckpointed_bytes = 0
         """Size of the changes that were stored since the last checkpoint began."""
         self._flushed_index = self._finished_index = machine.applied_index
@@ -361,6 +365,7 @@ class Replica:
         self._usable = False
         try:
             self._changes.write_late()  # They count for the pace, and the store can still be read.
+            self.meter.before_store(self._changes, self.rests if self.has_long_store else NO_RESTS)
         except Exception as error:
             self._fail_to_store(_reported(self._store, error))
         # Rests would count as the time of the store.
@@ -380,6 +385,7 @@ class Replica:
         except Exception as error:
             self._fail_to_store(error)
         self.stored_index = self._machine.applied_index
+        self.meter.stored(self.stored_index)
         self.uncheckpointed_bytes += nbytes
         if is_long:
             self._changes.release(rests)

@@ -131,9 +131,9 @@ class Rounds:
         current = self._replica.begin_round(txn, self.stamp_ms, self._slices.rest)
         self._rests = current.rests
         most, self._requests_max = self._requests_max, _REQUESTS_MAX
-        if self.space is not None:
-            current.growth_max = self.space.growth_max()
         for scripted in list(islice(commands.scripted, most)):
+            if self.space is not None:
+                current.growth_max, current.refusal = self.space.judge(scripted.command, 0)
             try:
                 self._effects.append(current.run(scripted.command))
             except BUGS:

@@ -1,4 +1,5 @@
-"""Refuses commands that grow the data while a partition's disks are at their reserve.
+"""Refuses commands that grow the data while a partition's disks are at their reserve, or their
+namespace is at its limit.
 
 A refusal says "not applied", which must also be true of earlier copies of the command. So the
 leader first makes a read, which shows that it knows all committed entries, and then asks the
@@ -10,6 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.refusals import NO_SPACE
+from cluster.partition.cluster_usage import ClusterUsage
 from cluster.partition.reads import Waiter
 from cluster.primitives.growth import DATA, NONE, WORK, growth_of
 from cluster.primitives.kv.queries import EXISTS
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
     from cluster.raft.group import RaftGroup
     from cluster.raft.types import NodeId
     from cluster.state.commands import Command
+    from cluster.state.commands import Result as Refused
 
 _CREDIT_PER_TAKE: Final = 1024
 _CREDIT_MAX: Final = 4 << 20
@@ -59,6 +62,8 @@ class SpaceAdmission:
         read: Callable[[int, Sequence[object], Waiter], None],
     ) -> None:
         self.budget = DiskBudget()
+        self.usage = ClusterUsage(1)
+        self.number = 0
         self.group = group
         self._replica = replica
         self._commands = commands
@@ -76,19 +81,32 @@ class SpaceAdmission:
             most = min([DATA, *limits[: len(members.voters) // 2 + 1]])
         return min(most, WORK) if size > budget.left and own not in budget.full else most
 
+    @property
+    def has_limits(self) -> bool:
+        return bool(self._replica.quotas.namespaces) or bool(self.usage.full_queues)
+
+    def judge(self, command: Command, size: int) -> tuple[int, Refused]:
+        """The highest growth that a command may have, and its result if it has more."""
+        most = self.growth_max(size)
+        if most == DATA and self.has_limits:
+            refusal = self.usage.admit(self.number, self._replica.quotas, command, size)
+            if refusal is not None:
+                return WORK, refusal
+        return most, NO_SPACE
+
     def submit(self, command: Command, size: int, waiter: Waiter) -> None:
         """Queues a command, or the first commands of a Redis pipeline, or refuses it."""
-        most = self.growth_max(size)
+        most, refusal = self.judge(command, size)
         fields: Any = command
         if most == DATA:
             self.budget.left -= size
             self.add(command, size, waiter)
         elif command[0] == REDIS_WRITE and not fields[5] & SCRIPTED:
-            self._submit_redis(command, size, waiter, most)
+            self._submit_redis(command, size, waiter, most, refusal=refusal)
         elif growth_of(command) <= most:
             self.add(command, size, waiter)
         else:
-            self._refuse(command, size, waiter, NO_SPACE)
+            self._refuse(command, size, waiter, refusal)
 
     def add(self, command: Command, size: int, waiter: Waiter) -> None:
         if not self._commands.add(command, size, waiter):
@@ -106,6 +124,9 @@ class SpaceAdmission:
         """Credits Redis takes: many consumers record a job elsewhere after they have popped it."""
         for command, result in zip(commands, results, strict=True):
             if command[0] in (REDIS_WRITE, REDIS_TAKE) and result[:2] == (0, REPLIES):
+                if not (self.budget.full or self.usage.is_full(self._replica.quotas, command[4])):
+                    self._credit.pop(command[4], None)
+                    continue
                 for words, reply in zip(decode(command[6]) or (), result[2], strict=False):
                     if redis.name_of(words) in redis.TAKES and not reply.startswith(_EMPTY_REPLIES):
                         credit = min(self._credit.get(command[4], 0), _CREDIT_MAX)
@@ -114,7 +135,9 @@ class SpaceAdmission:
     def forget_credit(self) -> None:
         self._credit.clear()
 
-    def _submit_redis(self, command: Any, size: int, waiter: Waiter, most: int) -> None:  # noqa: ANN401
+    def _submit_redis(
+        self, command: tuple[Any, ...], size: int, waiter: Waiter, most: int, *, refusal: Refused
+    ) -> None:
         """A pipeline may join commands of several clients, so each is judged by itself. Those that
         get no reply are sent again."""
         namespace, commands = command[4], decode(command[6]) or ()
@@ -129,8 +152,8 @@ class SpaceAdmission:
         else:
             while count < len(units) and not self._admits(namespace, units[count], most):
                 count += 1
-            replies = (0, REPLIES, (redis.NO_SPACE_REPLY,) * count)
-            self._refuse(command, size, waiter, NO_SPACE if count == len(units) else replies)
+            replies = (0, REPLIES, (redis.reply_of(refusal),) * count)
+            self._refuse(command, size, waiter, refusal if count == len(units) else replies)
 
     def _admits(
         self, namespace: bytes, commands: Sequence[Words], most: int, *, pays: bool = False

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import LARGE_REDIS
+from cluster.levels import LARGE_REDIS, QUOTAS
 from cluster.primitives.group.fresh import FreshEntries
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
 from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, Bounds
@@ -16,6 +16,7 @@ from cluster.primitives.kv.history import Graves
 from cluster.primitives.kv.notifier import Events, Notifier
 from cluster.primitives.kv.removal import sweep
 from cluster.primitives.objects import Objects
+from cluster.primitives.queue import backfill
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
 from cluster.primitives.queue.leases import Leases
 from cluster.primitives.queue.rows import Queue, decode_queue
@@ -26,6 +27,7 @@ from cluster.primitives.runs.posts import Posts
 from cluster.primitives.stream.commands import drop_stream
 from cluster.primitives.stream.rows import STREAM_KIND, Stream, decode_stream, drop_part
 from cluster.primitives.transaction.outcomes import Outcomes
+from cluster.primitives.usage.quotas import Quotas
 from cluster.state.checksum import corrupt
 from cluster.state.context import BaseContext
 from cluster.state.recent import MOVED
@@ -60,6 +62,7 @@ class Context(BaseContext):
         "functions",
         "graves",
         "groups",
+        "is_backfilling",
         "is_indexing",
         "is_sweeping",
         "leases",
@@ -72,6 +75,7 @@ class Context(BaseContext):
         "posts",
         "queues",
         "quiet",
+        "quotas",
         "redis_work",
         "streams",
     )
@@ -118,13 +122,16 @@ class Context(BaseContext):
         """Whether keys of a flushed database may be left."""
         self.is_indexing = False
         """Whether sorted sets from a lower level may lack their index."""
+        self.is_backfilling = False
+        """Whether queues from a lower level may lack their count of bytes."""
+        self.quotas = Quotas()
         self.notifier = Notifier()
         self.events: Events | None = None
         """Set during a log entry whose keyspace notifications this replica sends."""
 
     @property
     def due_ms(self) -> int:
-        if self.is_sweeping or self.is_indexing:
+        if self.is_sweeping or self.is_indexing or self.is_backfilling:
             return 0
         return min(super().due_ms, self.expiry.earliest_ms, self.graves.due_ms)
 
@@ -151,6 +158,8 @@ class Context(BaseContext):
         self.notifier.load(txn)
         self.is_sweeping = first_mark(txn) is not None
         self.is_indexing = zset_sweep.is_marked(txn)
+        self.is_backfilling = backfill.is_marked(txn)
+        self.quotas.load(txn)
 
     def found(self, txn: WriteTransaction) -> None:
         self.bounds.found(txn, is_empty=not self.stamp_ms)
@@ -158,6 +167,8 @@ class Context(BaseContext):
     def rise(self, txn: WriteTransaction, before: int) -> None:
         if before < LARGE_REDIS <= self.level:
             self.is_indexing = zset_sweep.begin(txn)
+        if before < QUOTAS <= self.level:
+            self.is_backfilling = backfill.begin(txn)
 
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         super().begin_entry(txn, index, stamp_ms)
@@ -177,6 +188,8 @@ class Context(BaseContext):
             self.is_sweeping = sweep(self, written)
         if self.is_indexing:
             self.is_indexing = zset_sweep.sweep(self.txn)
+        if self.is_backfilling:
+            self.is_backfilling = backfill.step(self)
         self.graves.collect(self.txn, self.stamp_ms)
         if self.garbage.pending:
             rests = self.rests if self.redis_work else NO_RESTS

@@ -6,6 +6,7 @@ level.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.group.operations import GROUP_OPERATIONS
@@ -25,6 +26,7 @@ from cluster.primitives.runs import layouts as runs
 from cluster.primitives.stream import layouts as stream
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.primitives.transfer.operations import TRANSFER_OPERATIONS
+from cluster.primitives.usage.operations import USAGE_OPERATIONS
 from cluster.state.commands import OPEN_SESSION
 from cluster.state.freeze import FREEZE
 from flo.wire.messages.redis import ATOMIC, REDIS_TAKE, REDIS_WRITE, SCRIPTED
@@ -33,10 +35,15 @@ from flo.wire.runs import run_ops
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+_STORES: Final = (b"@bucket/", b"@config")
+_TOMBSTONE: Final = re.compile(rb'[^\n]*,"delete",\d+\]\n')
+"""Before and while Ironflow deletes a key, it writes an empty key and a record with the name of the
+store; see `cluster/engine/ironflow/kv/rows.py`."""
+_IMPORTS: Final = frozenset([each.code for each in TRANSFER_OPERATIONS if each.is_write])
 _DATA: Final = (
     *(kv.INCR, kv.JSON_SET, queue.ENQUEUE, queue.ENQUEUE_BATCH, stream.STREAM_APPEND),
     *(run_ops.START, runs.ORIGIN_START),
-    *[each.code for each in TRANSFER_OPERATIONS if each.is_write],
+    *_IMPORTS,
 )
 _WORK: Final = (stream.STREAM_CREATE, run_ops.REPORT, run_ops.SEND, run_ops.HEAR)
 _NONE: Final = (
@@ -47,6 +54,7 @@ _NONE: Final = (
     *(queue.CONFIGURE, queue.SET_RETRIES),
     *(stream.STREAM_TRIM, stream.STREAM_ALTER, stream.STREAM_DELETE),
     *[each.code for each in GROUP_OPERATIONS if each.is_write],
+    *[each.code for each in USAGE_OPERATIONS if each.is_write],
     *(run_ops.DEFINE, run_ops.RULE, run_ops.TAKE, run_ops.ENGINE_TAKE, run_ops.TOUCH),
     *(run_ops.ORDER, runs.DELIVER, runs.DELIVERED),
 )
@@ -63,9 +71,27 @@ def growth_of(command: Sequence[Any]) -> int:
     return BY_CODE.get(command[0], DATA) if rule is None else rule(command)
 
 
+def grown_namespaces(command: Sequence[Any]) -> list[bytes]:
+    """Those to which a command adds `DATA`; of Redis commands, to which they may."""
+    code = command[0]
+    if code != REDIS_WRITE and growth_of(command) != DATA:
+        return []
+    if code in _IMPORTS:
+        return sorted({each[1][1] for each in command[6]})
+    if code == run_ops.SYSTEM_COMMIT:
+        nested = command[7]
+    elif code in (TXN_COMMIT, run_ops.COMMIT):
+        nested = command[5] if code == TXN_COMMIT else (*command[5], *command[7])
+    else:
+        return [command[4]]
+    return sorted({each[1] for each in nested if _of_nested([each]) == DATA})
+
+
 def _of_put(command: Sequence[Any]) -> int:
     """Registrations of workers, and locks, are no new data."""
-    namespace, _, value, ttl_ms, _, cas = command[4:]
+    namespace, key, value, ttl_ms, _, cas = command[4:]
+    if not value and key.startswith(_STORES):
+        return WORK
     is_lock = ttl_ms and cas is not None and len(value) <= LEASE_BYTES_MAX
     return WORK if is_lock or (namespace and is_system(namespace)) else DATA
 
@@ -84,6 +110,10 @@ def _of_system_commit(command: Sequence[Any]) -> int:
     appends = all(post[0] == stream.STREAM_APPEND for post in posts)
     if None in values and appends and not any(values):
         return WORK if posts else NONE
+    if appends and len(posts) == 1 and posts[0][2].startswith(_STORES):
+        records = posts[0][3]
+        if len(records) == 1 and _TOMBSTONE.fullmatch(records[0][0]):
+            return WORK
     return max(WORK if values else NONE, _of_nested(posts))
 
 

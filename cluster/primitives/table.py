@@ -31,6 +31,7 @@ from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.primitives.stream.trim import AGE_TIMER, age_due
 from cluster.primitives.transaction.operations import TRANSACTION_OPERATIONS
 from cluster.primitives.transfer.operations import TRANSFER_OPERATIONS
+from cluster.primitives.usage.operations import USAGE_OPERATIONS
 from cluster.state.commands import OPEN_SESSION
 from cluster.state.fields import HEAD, U64, Number, is_row
 from cluster.state.freeze import FREEZE
@@ -66,6 +67,7 @@ OPERATIONS: Final = (
     *ENGINE_OPERATIONS,
     *REDIS_OPERATIONS,
     *TRANSFER_OPERATIONS,
+    *USAGE_OPERATIONS,
 )
 
 COMMANDS: Final = {each.code: each for each in OPERATIONS if each.is_write}

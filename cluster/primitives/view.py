@@ -11,6 +11,8 @@ from cluster.state.timers import NEVER_MS
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from cluster.primitives.usage.meter import Meter
+    from cluster.primitives.usage.quotas import Quotas
     from cluster.state.recent import RecentChanges
     from cluster.state.store import ReadTransaction
 
@@ -40,9 +42,12 @@ class View:
         "_stamp_ms",
         "_timers_due_ms",
         "_txn",
+        "applied_index",
         "level",
+        "meter",
         "partition",
         "partition_count",
+        "quotas",
         "rests",
     )
 
@@ -61,6 +66,9 @@ class View:
         self.level = level
         self.partition = 0
         self.partition_count = 1
+        self.applied_index = 0
+        self.meter: Meter | None = None
+        self.quotas: Quotas | None = None
         self.rests = NO_RESTS
         """Where a read that may be long counts its steps."""
         self._timers_due_ms = timers_due_ms

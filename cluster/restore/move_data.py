@@ -22,6 +22,7 @@ from cluster.primitives.queue import dedup
 from cluster.primitives.runs.system import call_engine, needs_engine
 from cluster.primitives.transfer.elements import scan_elements
 from cluster.primitives.transfer.export import Scope, export_rows
+from cluster.primitives.usage.quotas import Quotas
 from cluster.restore.moving import Move
 from cluster.state.store import ReadTransaction, Table
 from flo.functions._store.followers import followed_by
@@ -42,8 +43,13 @@ def move_settings(move: Move, source: int, txn: ReadTransaction) -> None:
     """What has no name that tells its partition. It must be there before the queues."""
     bounds = Bounds()
     bounds.load(txn)
+    quotas = Quotas()
+    quotas.load(txn)
+    for full, limits in quotas.queues.items():
+        move.add(move.home(*full[2:].split(b"\x00", 1)), partial(_limit_queue, full, limits))
     for target in move.heirs(source):
         move.add(target, partial(_set_bounds, bounds.named))
+        move.add(target, partial(_limit_namespaces, quotas))
         if needs_engine(txn):
             move.add(target, lambda context: call_engine(context.txn))
     for digest, known in dedup.scan_dedups(txn, _NO_QUEUE, b""):
@@ -70,6 +76,17 @@ def _set_bounds(named: dict[bytes, int], context: Context) -> None:
     for namespace, nbytes in named.items():
         if nbytes > context.bounds.named.get(namespace, -1):
             context.bounds.set(context.txn, namespace, nbytes)
+
+
+def _limit_queue(full: bytes, limits: tuple[int, int], context: Context) -> None:
+    context.quotas.set_queue(context.txn, full, *limits)
+
+
+def _limit_namespaces(old: Quotas, context: Context) -> None:
+    """Where the old partitions differ, the higher limit counts."""
+    for name, nbytes in old.namespaces.items():
+        if nbytes > context.quotas.namespaces.get(name, 0):
+            context.quotas.set_namespace(context.txn, name, nbytes, is_full=name in old.full)
 
 
 def _remember_deleted_queue(digest: bytes, known: dedup.Dedup, context: Context) -> None:

@@ -13,7 +13,7 @@ from cluster.gate import refusals
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
 from cluster.routing.leader_wait import NOT_NOW, Asked, WaitingWaiter
-from cluster.state.commands import BELOW_FLOOR, EMPTY, FROZEN, SESSION_UNKNOWN
+from cluster.state.commands import BELOW_FLOOR, EMPTY, FROZEN, OVER_LIMIT, SESSION_UNKNOWN
 from flo.wire.messages import core as wire
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -187,6 +187,9 @@ class Call(WaitingWaiter):
         elif code == FROZEN:
             frozen = refusals.FROZEN
             self.finish(self.refusal(frozen.reason, frozen.message) if self.ambiguous else frozen)
+        elif code == OVER_LIMIT:
+            over = refusals.refusal_of(result)
+            self.finish(self.refusal(over.reason, over.message) if self.ambiguous else over)
         elif code in NOT_NOW and self.waits and not (self.wait_until or self.ambiguous):
             self._finish_empty((EMPTY, self.args))  # It was refused after `stop_waiting`.
         elif code == EMPTY:

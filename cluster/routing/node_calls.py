@@ -24,6 +24,7 @@ ISSUES: Final = 2
 METRICS: Final = 3
 HAND_OVER: Final = 4
 NEW_CURSOR: Final = 5
+USAGE: Final = 12
 """Subjects."""
 
 ANSWER_BYTES_MAX: Final = 8 << 20

@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from cluster.gate import refusals
 from cluster.primitives.kv.namespaces import NAMESPACE_LIST, NAMESPACE_SET
+from cluster.primitives.usage.operations import to_limits
 from cluster.routing.calls import answering
 from cluster.routing.gather import Gather
+from flo.wire.admin.usage_ops import NAMESPACE_LIMIT, NAMESPACE_USAGE
 from flo.wire.limits import NAMESPACE_BYTES_MAX
 from flo.wire.messages import core as wire
 from flo.wire.messages.access import READ
+from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.kv import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
+from flo.wire.messages.usage import (
+    NamespaceLimit,
+    NamespaceUsageRead,
+    NamespaceUsed,
+    PartitionUsage,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -66,6 +75,26 @@ class NamespaceCalls:
             args = (namespace, history_bytes)
             finished = answering(lambda _: wire.Done(), done)
             self._dispatcher.write(partition, NAMESPACE_SET, args, ask.context, finished)
+
+    def limit(self, ask: Ask, done: DoneCallback) -> None:
+        namespace, partition, max_bytes = cast(NamespaceLimit, ask.body)
+        if self._is_there(partition, done):
+            args, finished = (namespace, max_bytes), answering(to_limits, done)
+            self._dispatcher.write(partition, NAMESPACE_LIMIT, args, ask.context, finished)
+
+    def usage(self, ask: Ask, done: DoneCallback) -> None:
+        """What the namespaces that the caller may read use in one partition."""
+        partition, name, least_index = cast(NamespaceUsageRead, ask.body)
+
+        def answer(result: tuple[Any, ...]) -> PartitionUsage:
+            rows = [NamespaceUsed(*each) for each in result[4] if name or each[0] != ENGINE]
+            if ask.caller is not None:
+                rows = [each for each in rows if ask.caller.grant.allows(READ, each.name)]
+            return PartitionUsage(result[1], result[2], result[3], tuple(rows))
+
+        if self._is_there(partition, done):
+            args, finished = (name, least_index), answering(answer, done)
+            self._dispatcher.read(partition, NAMESPACE_USAGE, args, ask.context, finished)
 
     def _is_there(self, partition: int, done: DoneCallback) -> bool:
         if partition < self._partition_count:

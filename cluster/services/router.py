@@ -57,6 +57,7 @@ from flo.wire.messages.queue import QueueList
 from flo.wire.messages.run import TxnCommitPosts
 from flo.wire.messages.secret import SecretOpen, SecretSeal
 from flo.wire.messages.stream import StreamList
+from flo.wire.messages.usage import NamespaceLimit, NamespaceUsageRead
 from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerDrain,
@@ -177,6 +178,8 @@ class Router:
             ClusterFreeze: partial(freeze_all, dispatcher, partition_count),
             NamespaceList: namespaces.list,
             NamespaceSet: namespaces.set,
+            NamespaceLimit: namespaces.limit,
+            NamespaceUsageRead: namespaces.usage,
             ExportRead: self._export,
             ImportRows: self._import,
             KvDeletePrefix: keys.delete_prefix,

@@ -46,6 +46,10 @@ GROUP_LOCKED: Final = 1004
 """The exclusive group has its maximum of standby consumers."""
 FROZEN: Final = 1005
 """The partition is frozen. This result is not stored, so the command can run after the freeze."""
+QUEUE_FULL: Final = 1010
+"""Followed by namespace and name, the unit, the limit, the usage, and what was to be added."""
+OVER_LIMIT: Final = 1011
+"""The leader did not propose the command because of a limit, which a text names."""
 CONSUMED: Final = b"consumed"
 """Marks a result whose messages were deleted from their queue, so that only the result has them."""
 REPLIES: Final = b"replies"

@@ -146,7 +146,7 @@ class Overlay(WriteTransaction):
     `below` must not change meanwhile, since the changes are only valid for that state.
     """
 
-    __slots__ = ("_below", "_rests", "_tables", "nbytes")
+    __slots__ = ("_below", "_rests", "_tables", "long_keys", "nbytes")
 
     def __init__(self, below: ReadTransaction, rests: Rests = NO_RESTS) -> None:
         self._rests = rests
@@ -158,6 +158,19 @@ class Overlay(WriteTransaction):
         self.nbytes = 0
         """Approximate memory taken by the changes."""
         self._tables: list[_Changes | None] = [None] * len(_TABLES)
+        self.long_keys: set[bytes] = set()
+        """Changed keys of the keyspace that take several rows, none of which has the whole key."""
+
+    @property
+    def below(self) -> ReadTransaction:
+        return self._below
+
+    def changed(self, table: Table) -> list[bytes]:
+        """The keys of the written and deleted rows of a table without `LateRows`."""
+        changes = self._changes_of(table)
+        if changes is None:
+            return []
+        return list(changes.old) + [key for key in changes.new if key not in changes.old]
 
     def copy(self, rests: Rests = NO_RESTS) -> Overlay:
         """The same content, which later changes of this one do not reach."""
@@ -302,6 +315,8 @@ class Overlay(WriteTransaction):
 
     def write_to(self, txn: WriteTransaction, rests: Rests = NO_RESTS) -> None:
         """Applies the changes to `txn`. Raises `StoreFull`."""
+        for full in self.long_keys:
+            note_long_key(txn, full)
         for number, changes in enumerate(self._tables):
             if changes is None:
                 continue
@@ -424,3 +439,10 @@ def delete_known(txn: WriteTransaction, table: Table, key: bytes) -> None:
         txn.delete_known(table, key)
     else:
         txn.delete(table, key)
+
+
+def note_long_key(txn: WriteTransaction, full: bytes) -> None:
+    """See `Overlay.long_keys`."""
+    if isinstance(txn, Overlay) and full not in txn.long_keys:
+        txn.long_keys.add(full)
+        txn.nbytes += len(full)

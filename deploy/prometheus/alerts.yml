@@ -317,6 +317,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: partitions refuse writes after `flo cluster freeze`"
           description: "Run `flo doctor`. To do: run `flo cluster unfreeze`, unless a restored cluster replaces this one."
+      - alert: FloLargestData
+        expr: max by (job, code) (flo_findings{code="largest_data"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a disk is filling or full: the three largest namespaces, queues and streams"
+          description: "Run `flo doctor`. To do: consume, trim or delete what `flo doctor` names; `flo namespace usage` shows sizes."
       - alert: FloFunctionFailing
         expr: max by (job, code) (flo_findings{code="function_failing"}) > 0
         for: 5m

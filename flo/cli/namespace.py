@@ -1,22 +1,31 @@
 """`flo namespace`: namespaces and their settings."""
 
+from dataclasses import asdict
+
 import click
 
+from flo._util.display import moment, now_ms, size
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.groups import Group
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import limit_option
+from flo.cli.common.progress import Progress
+from flo.cli.common.quotas import max_bytes_of
 from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.common.terminal import echo
 from flo.cli.config.values import ValueProblemError, bytes_of
 from flo.client import FloClient
 from flo.namespace_types import (
     NamespaceConfigureOptions,
     NamespaceInfo,
     NamespaceListOptions,
+    NamespaceUsage,
 )
 from flo.namespaces import HISTORY_BYTES_MAX
 from flo.wire.limits import NAMESPACES_MAX
+
+_RECENT_MS = 5000
 
 
 @click.group("namespace", cls=Group)
@@ -136,3 +145,89 @@ def set_namespace(settings: Settings, name: str, *, history_bytes: int) -> None:
         return EXIT_OK
 
     with_client(settings, work)
+
+
+@namespace_group.command("limit")
+@click.argument("name")
+@click.option(
+    "--max-bytes",
+    metavar="N",
+    required=True,
+    callback=max_bytes_of,
+    help="Size of its keys, queues, streams and runs, such as 10GiB; 0: no limit.",
+)
+@global_options
+@pass_settings
+def limit_namespace(settings: Settings, name: str, *, max_bytes: int) -> None:
+    """Limit the size of namespace NAME.
+
+    At the limit, writes that add data are refused; consumers, deletes and running work continue.
+    The limit is approximate. This needs the right admin in all namespaces. If the command fails,
+    repeat it: some partitions may lack the limit.
+
+    \b
+    JSON: {"namespace", "max_bytes"}
+
+    \b
+    Example: flo namespace limit cache --max-bytes 10GiB
+    """
+
+    async def work(client: FloClient) -> int:
+        await client.namespaces.set_limit(name, max_bytes=max_bytes)
+        document = {"namespace": name, "max_bytes": max_bytes}
+        output.print_result(document, "set", settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@namespace_group.command("usage")
+@click.argument("name", required=False)
+@limit_option
+@global_options
+@pass_settings
+def usage(settings: Settings, name: str | None, limit: int) -> None:
+    """Print the size and limit of namespace NAME, or of all, largest first.
+
+    Nodes count in the background. The command waits for their first count, which takes a while
+    with millions of keys. Later it may print an earlier count, and says so.
+
+    \b
+    JSON: {"namespaces": [{"namespace", "used_bytes", "key_bytes", "queue_bytes", "stream_bytes",
+      "run_bytes", "max_bytes", "counted_at_ms", "complete"}], "more"};
+      complete: whether all partitions have the same limit
+
+    \b
+    Example: flo namespace usage
+    """
+
+    async def work(client: FloClient) -> int:
+        progress = Progress("still counting", things="partitions")
+        while (result := await client.namespaces.usage(name)).uncounted:
+            progress.add(result.uncounted - progress.count)
+        progress.clear()
+        found, more = result.namespaces[:limit], len(result.namespaces) > limit
+        if settings.output_format == "json":
+            rows = [{"namespace": row.pop("name"), **row} for row in map(asdict, found)]
+            output.print_json({"namespaces": rows, "more": more})
+            return EXIT_OK
+        header = ("NAMESPACE", "KEYS", "QUEUES", "STREAMS", "RUNS", "TOTAL", "LIMIT")
+        output.print_table(
+            header, list(map(_usage_row, found)), align=("<", ">", ">", ">", ">", ">", "<")
+        )
+        output.print_more(limit, "namespaces", more=more)
+        if found and found[0].counted_at_ms < now_ms() - _RECENT_MS:
+            echo(f"flo: these sizes were counted at {moment(found[0].counted_at_ms)}", err=True)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+def _usage_row(each: NamespaceUsage) -> tuple[str, ...]:
+    limit = size(each.max_bytes) if each.max_bytes else "none"
+    if not each.complete:
+        limit += ", not in all partitions: set it again"
+    elif each.max_bytes and each.used_bytes >= each.max_bytes:
+        limit += ", reached"
+    sizes = (each.key_bytes, each.queue_bytes, each.stream_bytes, each.run_bytes, each.used_bytes)
+    return each.name, *map(size, sizes), limit

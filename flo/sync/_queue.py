@@ -26,6 +26,7 @@ from flo.queue_types import (
     QueueListOptions,
     QueueListResult,
     QueueTouchOptions,
+    QueueUsage,
 )
 from flo.sync._runner import Runner
 
@@ -306,6 +307,45 @@ class QueueOperations:
             client.queue.configure("mail", QueueConfigureOptions(max_attempts=10))
         """
         self._runner.run(self._wrapped.configure(queue, options, timeout_ms=timeout_ms))
+
+    def set_limits(
+        self,
+        queue: str,
+        *,
+        max_messages: int | None = None,
+        max_bytes: int | None = None,
+        namespace: str | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> None:
+        """Limits the messages and payload bytes of a queue, and creates it if needed.
+
+        0 removes a limit, and None leaves it as it is. An enqueue that would exceed one raises
+        RateLimitedError. Dead letters do not count. This needs the right `admin`.
+
+        Example:
+            client.queue.set_limits("mail", max_messages=100_000, max_bytes=1 << 30)
+        """
+        self._runner.run(
+            self._wrapped.set_limits(
+                queue,
+                max_messages=max_messages,
+                max_bytes=max_bytes,
+                namespace=namespace,
+                timeout_ms=timeout_ms,
+            )
+        )
+
+    def usage(
+        self, queue: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
+    ) -> QueueUsage:
+        """Returns the messages and payload bytes of a queue, with its limits.
+
+        Example:
+            print((client.queue.usage("mail")).payload_bytes)
+        """
+        return self._runner.run(
+            self._wrapped.usage(queue, namespace=namespace, timeout_ms=timeout_ms)
+        )
 
     def list(
         self, options: QueueListOptions | None = None, *, timeout_ms: Duration | None = None

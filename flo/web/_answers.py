@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeAlias
 from flo.exceptions import (
     BadRequestError,
     FloError,
+    RateLimitedError,
     ServerError,
     UnauthorizedError,
     ValidationError,
@@ -109,6 +110,8 @@ def problem_of(
         return ProblemError(400, "refused", str(error))
     if isinstance(error, UnauthorizedError) and reason in (None, Reason.UNCLASSIFIED):
         return ProblemError(403, "forbidden", str(error), ran=ran)
+    if isinstance(error, RateLimitedError) and reason is Reason.UNCLASSIFIED and ran == "no":
+        return ProblemError(429, "limit_reached", str(error))
     status = _status_of(reason, ran)
     if status == 507 and isinstance(error, ServerError) and error.status_code == int(FROZEN_STATUS):
         status = 503

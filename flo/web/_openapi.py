@@ -24,7 +24,7 @@ _PROBLEMS = {
 _DENIALS = {
     "401": "The cluster needs an API key, and the request has no valid one.",
     "403": "The key lacks the permission, or the page is from another site.",
-    "429": "Too many wrong keys, or too many requests, from this address.",
+    "429": "Too many wrong keys, or too many requests, from this address; or a limit is reached.",
 }
 _SCHEME = {
     "type": "http",

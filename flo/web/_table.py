@@ -16,6 +16,7 @@ from flo.web import (
     _runs,
     _streams,
     _triggers,
+    _usage,
     _workflows,
 )
 from flo.web._route import Route
@@ -32,6 +33,7 @@ _PARTS = (
     _blocked_runs,
     _workflows,
     _triggers,
+    _usage,
     _redis,
     _redis_types,
     _cluster,

@@ -29,6 +29,10 @@ HISTORY_ENTRIES_MAX: Final = 65
 MGET_KEYS_MAX: Final = 256
 # For one page of namespaces.
 NAMESPACES_MAX: Final = 1000
+QUOTA_MAX: Final = 1 << 50
+"""The highest limit that an operator can set, in messages or bytes."""
+LIMITED_MAX: Final = 1000
+"""Namespaces with a limit, and queues with limits in one partition."""
 V1_SCAN_LIMIT_MAX: Final = 1000
 V2_SCAN_LIMIT_MAX: Final = 1024
 V2_CURSOR_BYTES_MAX: Final = 64

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from flo.wire.admin import access_ops, backup_ops, export, member_ops, own_ops
+from flo.wire.admin import access_ops, backup_ops, export, member_ops, own_ops, usage_ops
 from flo.wire.codec.op import KEY_READ, KEY_WRITE, NODE, TXN_END, Op, Traits, messages, row
 from flo.wire.kv import history as kv_history
 from flo.wire.kv import json as kv_json
@@ -159,6 +159,7 @@ _ROWS = (
     *access_ops.ROWS,
     *backup_ops.ROWS,
     *member_ops.ROWS,
+    *usage_ops.ROWS,
     row(
         0xF000,
         "cluster.partition_table",

@@ -48,6 +48,11 @@ def queues(call):
     call(f"POST {QUEUE}/requeue", {"all": True})
     call(f"DELETE {QUEUE}/dead")
     call(f"POST {QUEUE}/purge")
+    call(f"POST {QUEUE}/limits", {"max_messages": 0})
+    call(f"GET {QUEUE}/usage")
+    call("GET /v1/usage")
+    call.parts["name"] = "unlimited"
+    call("POST /v1/namespaces/{name}/limits", {"max_bytes": 0})
     call(f"DELETE {QUEUE}")
 
 

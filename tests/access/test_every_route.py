@@ -32,6 +32,7 @@ READING_COMMANDS = """
     backup list {backup}; cluster status; cluster upgrade; cluster wait; completion bash; doctor;
     event ls; export; key list; kv exists k; kv get k; kv history k; kv jget k; kv list; kv mget k;
     kv ttl k; kv watch k --limit 1; namespace list; projection get totals; projection ls;
+    namespace usage; queue usage;
     queue dlq list q; queue info q; queue ls; queue peek q; run history {run}; run ls;
     run show {run}; schedule ls; secret list; stream group dlq list s g; stream group info s g;
     stream group pending s g; stream groups s; stream info s; stream ls; stream read s; worker ls;
@@ -45,9 +46,9 @@ OTHER_COMMANDS = {
     "event": "emit",
     "key": "create remove require",
     "kv": "begin commit delete incr jdel jset persist rollback set touch",
-    "namespace": "set",
+    "namespace": "limit set",
     "projection": "cancel delete pause rebuild resume",
-    "queue": "ack configure delete dequeue enqueue nack purge touch",
+    "queue": "ack configure delete dequeue enqueue limit nack purge touch",
     "queue dlq": "purge requeue",
     "run": "accept cancel patch pause resume retry send start",
     "schedule": "delete pause resume run",

@@ -17,14 +17,14 @@ TYPES = " ".join(
 DECIDED = {
     "no key": "GET / /console/{key} /docs /health /ready",
     "any key": "GET /v1/access /v1/cluster /v1/namespaces /v1/rates /v1/redis /metrics"
-    " /openapi.json",
+    " /v1/usage /openapi.json",
     "read": f"""
         GET /v1/kv /v1/kv/{{key}} /v1/history/{{key}} /v1/json/{{key}} /v1/queues
         /v1/queues/{{queue}} /v1/queues/{{queue}}/messages /v1/queues/{{queue}}/dead /v1/streams
         /v1/streams/{{stream}} /v1/streams/{{stream}}/records /v1/streams/{{stream}}/follow
         /v1/streams/{{stream}}/groups {GROUP} {GROUP}/pending {GROUP}/dead /v1/functions /v1/runs
         /v1/runs/{{run}} /v1/runs/{{run}}/result /v1/runs/{{run}}/history /v1/actions /v1/workers
-        /v1/workflows /v1/events /v1/blocked-runs
+        /v1/workflows /v1/events /v1/blocked-runs /v1/queues/{{queue}}/usage
         /v1/workflows/{{workflow}} /v1/workflows/{{workflow}}/program /v1/workflow-runs
         /v1/workflow-runs/{{run}} /v1/workflow-runs/{{run}}/history /v1/schedules
         /v1/redis/{{database}}/keys /v1/redis/{{database}}/keys/{{key}}
@@ -50,10 +50,10 @@ DECIDED = {
         /v1/redis/{{database}}/touch/{{key}} /v1/redis/{{database}}/zsets/{{key}} {TYPES}""",
     "admin": f"""
         DELETE /v1/queues/{{queue}} /v1/queues/{{queue}}/dead /v1/streams/{{stream}} {GROUP}/dead
-        POST /v1/queues/{{queue}}/purge""",
+        POST /v1/queues/{{queue}}/purge /v1/queues/{{queue}}/limits""",
     "admin of all": """
         GET /v1/clients /v1/keys /v1/audit DELETE /v1/clients/{id} /v1/keys/{name}
-        POST /v1/keys /v1/cluster/hand-over PUT /v1/access""",
+        POST /v1/keys /v1/cluster/hand-over /v1/namespaces/{name}/limits PUT /v1/access""",
 }
 RIGHTS = ("read", "write", "admin")
 # The namespaces of two Redis databases, so that the same keys try those routes too.

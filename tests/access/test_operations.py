@@ -32,7 +32,7 @@ NEEDS = {
         run.result run.list run.notes event.paths event.listeners engine.read action.status
         action.list action.list_runs worker.list workflow.status workflow.history workflow.list_runs
         workflow.get_definition workflow.list_definitions workflow.scan redis.read
-        redis.await cluster.export""",
+        redis.await cluster.export queue.usage namespace.usage""",
     "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
         kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
         stream.append stream.trim stream.create stream.alter stream.group_create stream.group_join
@@ -47,9 +47,10 @@ NEEDS = {
         workflow.start workflow.signal workflow.cancel workflow.disable workflow.enable
         redis.write redis.take""",
     "admin": """stream.delete stream.group_dlq_purge queue.purge queue.dlq_purge queue.delete
-        namespace.set""",
+        namespace.set queue.limit""",
     "write everywhere": "engine.take",
     "admin everywhere": """cluster.import key.create key.remove key.require key.list audit.read
+        namespace.limit
         backup.plan backup.cut backup.digest backup.take backup.snapshot backup.log backup.note
         cluster.change cluster.members cluster.compact cluster.freeze cluster.verify""",
 }
@@ -92,6 +93,7 @@ OF_OPERATION = {
     "stream.group_settle": {"items": (SettledRecord(StreamId(1, 1), 1, 0),)},
     "queue.settle": {"items": (SettledMessage(1, 1, 0),)},
     "queue.enqueue_batch": {"items": (QueueItem(b"x"),)},
+    "namespace.usage": {"name": B},
     "stream.trim": {"max_len": 1},
     "cluster.export": {"namespace": B},
     "cluster.change": {"kind": REBALANCE, "is_dry": True},

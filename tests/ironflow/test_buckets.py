@@ -275,3 +275,22 @@ def test_bad_input_is_named(client, http):
         ("only be last", http.get(f"{BUCKETS}/b/keys?filter=>.a")),
     ]:
         assert (answer.status_code, text in answer.json()["message"]) == (400, True), answer.text
+
+
+def test_an_environment_at_its_limit_refuses_new_data(client, http, endpoint, env):
+    client.kv_buckets({"name": "b"})
+    put(client, "k", 1)
+    client.kv_buckets({"name": "unused"})
+    with_flo(endpoint, env, lambda flo: flo.namespaces.set_limit(env, max_bytes=1))
+    until_sync(lambda: http.put(f"{BUCKETS}/b/keys/k", json=2).status_code == 429)
+    entity = {"entity_id": "e", "entity_type": "cart", "event_name": "filled", "data": {}}
+    for method, body in (
+        ("IronflowService/Emit", {"event": "e", "data": {}}),
+        ("EntityStreamService/AppendEvent", entity),
+        ("PubSubService/Publish", {"topic": "t", "data": {}}),
+    ):
+        answer = http.post(f"/ironflow.v1.{method}", json=body).json()
+        assert (answer["code"], "max_bytes=1" in answer["message"]) == ("resource_exhausted", True)
+    client.kv_delete_buckets_keys("b", "k")
+    assert http.delete(f"{BUCKETS}/b").is_success
+    assert http.delete(f"{BUCKETS}/unused").is_success

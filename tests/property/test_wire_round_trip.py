@@ -71,6 +71,7 @@ from tests.property import (
     wire_queues,
     wire_runs,
     wire_streams,
+    wire_usage,
 )
 from tests.property.round_trips import answered, sent
 from tests.property.wire_core import (
@@ -116,7 +117,8 @@ CONTEXTS = st.none() | st.builds(
     | wire_access.COMMON
     | wire_access.V1_ONLY
     | wire_backup.V1_ONLY
-    | wire_members.V1_ONLY,
+    | wire_members.V1_ONLY
+    | wire_usage.V1_ONLY,
     CONTEXTS,
 )
 @pytest.mark.extended
@@ -288,6 +290,6 @@ def test_every_operation_is_tried(code: int) -> None:
     tried_v1 |= {ExportRead, ImportRows} | wire_runs.TRIED_V1 | wire_access.TRIED_V1
     tried |= wire_queues.TRIED | wire_streams.TRIED | wire_runs.TRIED | wire_access.TRIED
     tried_v1 |= wire_keys.TRIED_V1 | wire_queues.TRIED_V1 | wire_streams.TRIED_V1
-    tried_v1 |= wire_backup.TRIED_V1 | wire_members.TRIED_V1
+    tried_v1 |= wire_backup.TRIED_V1 | wire_members.TRIED_V1 | wire_usage.TRIED_V1
     assert OPS[code].request in tried | tried_v1
     assert OPS[code].v2 is None or OPS[code].request in tried

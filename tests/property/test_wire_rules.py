@@ -52,12 +52,14 @@ from tests.property import (
     wire_queues,
     wire_runs,
     wire_streams,
+    wire_usage,
 )
 from tests.support.builds import interpreted_only
 from tests.unit.wire.vectors_access import EXAMPLES as OF_ACCESS
 from tests.unit.wire.vectors_backup import EXAMPLES as OF_BACKUPS
 from tests.unit.wire.vectors_members import EXAMPLES as OF_MEMBERS
 from tests.unit.wire.vectors_runs import NEW_STEP, NOTE, PUT, RULES, RUN, RUNS, SETTINGS, START
+from tests.unit.wire.vectors_usage import EXAMPLES as OF_USAGE
 
 VALUE_MAX = 250
 NO_ANNOTATIONS = "it makes values by the annotations of fields, and True is no 1 to it"
@@ -179,7 +181,7 @@ def outcome(check, body):
 
 
 def good(request):
-    for examples in (RUNS, OF_ACCESS, OF_BACKUPS, OF_MEMBERS):
+    for examples in (RUNS, OF_ACCESS, OF_BACKUPS, OF_MEMBERS, OF_USAGE):
         if OP_OF_REQUEST[request].name in examples:
             return examples[OP_OF_REQUEST[request].name][0]
     hints = get_type_hints(request)
@@ -211,7 +213,7 @@ def requests(draw):
         for module in (wire_core, wire_queues, wire_runs, wire_streams)
         for strategy in (module.COMMON, module.V1_ONLY)
     ]
-    body = draw(st.one_of(*valid, wire_backup.V1_ONLY, wire_members.V1_ONLY))
+    body = draw(st.one_of(*valid, wire_backup.V1_ONLY, wire_members.V1_ONLY, wire_usage.V1_ONLY))
     hints = get_type_hints(type(body))
     for field in draw(st.lists(st.sampled_from(body._fields), max_size=3)) if hints else ():
         body = body._replace(**{field: draw(st.sampled_from(VALUES[hints[field]]))})

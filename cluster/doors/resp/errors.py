@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.gate.refusals import NO_KEY, ROOT_IN_CLEAR, TOO_MANY_WRONG_KEYS, WRONG_KEY
+from cluster.gate.refusals import (
+    NO_KEY,
+    ROOT_IN_CLEAR,
+    TOO_MANY_WRONG_KEYS,
+    WRONG_KEY,
+    is_over_limit,
+)
 from cluster.primitives.redis.replies import error, shown
 from flo.wire.status import Ran, Reason, Status
 
@@ -94,6 +100,8 @@ def refused(refusal: Refusal, *, may_repeat: bool) -> bytes:
     if refusal.ran != Ran.NO:
         return error(f"ERR outcome unknown: it may have been applied: {refusal.message}")
     word = "MISCONF" if refusal.reason == Reason.WRITES_STOPPED else "ERR"
+    if is_over_limit(refusal):
+        word = "OOM"
     if will_pass(refusal):
         word = "LOADING" if may_repeat else "TRYAGAIN"
     return error(f"{word} not run: {refusal.message}")

@@ -28,6 +28,7 @@ from cluster.primitives.kv.kept import (
 )
 from cluster.state import store
 from cluster.state.checksum import corrupt, seal, unseal
+from cluster.state.overlay import note_long_key
 from cluster.state.store import Table
 from flo.wire.crc import crc32
 
@@ -133,6 +134,7 @@ def put(txn: WriteTransaction, full: bytes, record: Record) -> None:
     if len(full) < PIECE_BYTES:
         txn.put(_KV, full, row)
     else:
+        note_long_key(txn, full)
         txn.put(_LONG, _make_path(txn, full), row)
 
 
@@ -143,6 +145,7 @@ def delete(txn: WriteTransaction, full: bytes) -> bool:
     path = _find_path(txn, full)
     if path is None or not txn.delete(_LONG, path[-1][1]):
         return False
+    note_long_key(txn, full)
     # From the deepest inner node up: delete each one that has no rows left under its child id.
     for level in range(len(path) - 2, -1, -1):
         head = path[level + 1][1][: _CHILD.size]

@@ -9,11 +9,13 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import QUOTAS
 from cluster.primitives.objects import name_id
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.dedup import DEDUP_MS, Dedup
 from cluster.primitives.queue.deletion import take_last
+from cluster.primitives.queue.limits import refuse_items
 from cluster.primitives.queue.messages import LEASED, READY, Body, Message
 from cluster.primitives.queue.moves import (
     bury,
@@ -61,6 +63,16 @@ _DONE: Final[Result] = (0,)
 def enqueue(context: Context, command: EnqueueCommand) -> Result:
     """`(0, sequence)`: adds a message. If its deduplication key was used recently, the result is
     the existing one, followed by 1 from level 5 on."""
+    if context.quotas.queues:
+        item = (command[6], command[7], command[8], command[9])
+        refusal = refuse_items(context, queue_key(command[4], command[5]), [item])
+        if refusal is not None:
+            return refusal
+    return enqueue_posted(context, command)
+
+
+def enqueue_posted(context: Context, command: EnqueueCommand) -> Result:
+    """The same beyond any limit, as the write that posted the message has succeeded."""
     _, _, _, _, namespace, name, payload, priority, delay_ms, dedup_name = command
     full = queue_key(namespace, name)
     queue = open_queue(context, full)
@@ -73,6 +85,9 @@ def enqueue_batch(context: Context, command: EnqueueBatchCommand) -> Result:
     """`(0, sequences)`: adds messages in their order. From level 5 on, a flag for each follows if
     any existed already."""
     full = queue_key(command[4], command[5])
+    refusal = refuse_items(context, full, command[6])
+    if refusal is not None:
+        return refusal
     queue = open_queue(context, full)
     added = [_add(context, full, queue, item) for item in command[6]]
     context.queues.changed(full, queue)
@@ -195,6 +210,8 @@ def open_queue(context: Context, full: bytes) -> Queue:
 def make_queue(context: Context, full: bytes) -> Queue:
     """Creates a queue, or replaces one whose messages were purged."""
     queue = Queue(context.new_id(), context.new_id(), take_last(context, full))
+    if context.level >= QUOTAS:
+        queue.uncounted = 0
     context.queues.create(context.txn, full, queue)
     name_id(context.txn, queue.live_id, full)
     return queue
@@ -221,6 +238,7 @@ def _add(context: Context, full: bytes, queue: Queue, item: BatchItem) -> tuple[
     rows.insert_body(context.txn, queue.queue_id, sequence, body)
     message = Message(READY, sequence, priority, len(payload))
     message.dedup = key
+    queue.nbytes += queue.counted(message)
     release(context, full, queue, message, delay_ms)
     return sequence, False
 

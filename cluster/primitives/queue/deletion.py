@@ -42,6 +42,7 @@ def delete(context: Context, command: DeleteCommand) -> Result:
     context.garbage.add(context.txn, Table.QUEUE_DEDUP, id_prefix(queue.queue_id))
     forget_id(context.txn, queue.live_id)
     context.queues.delete(context.txn, full)
+    context.quotas.set_queue(context.txn, full, 0, 0)
     if queue.last_sequence:
         known = dedup.Dedup(queue.last_sequence, context.stamp_ms + KNOWN_MS)
         dedup.remember(context, dedup.key_of(_NO_QUEUE, full), known)

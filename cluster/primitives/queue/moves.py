@@ -151,6 +151,7 @@ def bury(context: Context, queue: Queue, message: Message) -> None:
     message.death = queue.last_death
     rows.put_dead(context.txn, queue.queue_id, message)
     queue.dead += 1
+    queue.dead_bytes += queue.counted(message)
     if queue.dead > DEAD_MAX:
         discard_dead(context, queue, next(rows.scan_dead(context.txn, queue.queue_id)))
 
@@ -159,6 +160,7 @@ def discard_dead(context: Context, queue: Queue, dead: Message) -> None:
     """Deletes a dead letter. Its deduplication key is free."""
     take_dead(context, queue, dead)
     rows.delete_body(context.txn, queue.queue_id, dead.sequence)
+    queue.nbytes -= queue.counted(dead)
     if dead.dedup:
         dedup.free(context, dead.dedup, dead.sequence)
 
@@ -167,6 +169,7 @@ def finish(context: Context, queue: Queue, message: Message) -> None:
     """Deletes a message whose work is done, which was taken out of its state. It keeps its
     deduplication key, if it has one, for the rest of the time."""
     rows.delete_body(context.txn, queue.queue_id, message.sequence)
+    queue.nbytes -= queue.counted(message)
     if message.dedup:
         dedup.keep(context, message.dedup, message.sequence, 0)
 
@@ -175,6 +178,7 @@ def take_dead(context: Context, queue: Queue, dead: Message) -> None:
     """Removes a dead letter. The caller must give the message a new state or delete it."""
     rows.delete_dead(context.txn, queue.queue_id, dead)
     queue.dead -= 1
+    queue.dead_bytes -= queue.counted(dead)
 
 
 def message_due(context: Context, what: bytes) -> None:

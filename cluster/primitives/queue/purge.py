@@ -40,6 +40,7 @@ def purge(context: Context, command: PurgeCommand) -> Result:
         name_id(context.txn, queue.live_id, full)
         queue.front.cleared()
         queue.ready = queue.delayed = queue.leased = 0
+        queue.nbytes = queue.dead_bytes
         context.queues.changed(full, queue)
     return 0, removed
 

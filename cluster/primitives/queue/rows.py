@@ -37,6 +37,7 @@ QUEUE_KIND: Final = b"q"
 VISIBILITY_MS_DEFAULT: Final = 30_000
 MAX_ATTEMPTS_DEFAULT: Final = 5
 RETRIES_DEFAULT: Final = Retries()
+ALL_UNCOUNTED: Final = 2**64 - 1
 
 MESSAGE_TIMER: Final = 1
 """Timer kind of a delayed or leased message; the timer holds its live id and sequence number."""
@@ -45,6 +46,7 @@ DEDUP_TIMER: Final = 2
 
 _QUEUE: Final = Struct("<QQQQQQQQBIH")
 _RETRIES: Final = Struct("<II")
+_SIZES: Final = Struct("<QQQ")
 _BODY: Final = Struct("<QB")  # enqueued_at_ms, priority; the payload follows
 _READY_KEY: Final = Struct(">QBQ")
 _READY: Final = Struct("<II")
@@ -90,8 +92,26 @@ class Queue:
     visibility_ms: int = VISIBILITY_MS_DEFAULT
     max_attempts: int = MAX_ATTEMPTS_DEFAULT
     retries: Retries = RETRIES_DEFAULT
+    nbytes: int = 0
+    dead_bytes: int = 0
+    """Payload bytes of all messages, and of the dead letters among them."""
+    uncounted: int = ALL_UNCOUNTED
+    """Both lack the messages up to this sequence number; see `backfill.py`."""
     front: Front = field(default_factory=Front, repr=False, compare=False)
     """A cache of rows, which is not stored with the record."""
+
+    @property
+    def held(self) -> int:
+        """The messages that count against a limit: all but dead letters."""
+        return self.ready + self.delayed + self.leased
+
+    @property
+    def held_bytes(self) -> int:
+        return self.nbytes - self.dead_bytes
+
+    def counted(self, message: Message) -> int:
+        """What a message contributes to `nbytes`."""
+        return message.size if message.sequence > self.uncounted else 0
 
     def encode(self) -> bytes:
         record = _QUEUE.pack(
@@ -107,6 +127,9 @@ class Queue:
             self.visibility_ms,
             self.max_attempts,
         )
+        if self.uncounted != ALL_UNCOUNTED:
+            sizes = _SIZES.pack(self.nbytes, self.dead_bytes, self.uncounted)
+            return record + _RETRIES.pack(*self.retries) + sizes
         return record if self.retries == RETRIES_DEFAULT else record + _RETRIES.pack(*self.retries)
 
 
@@ -114,6 +137,9 @@ def decode_queue(body: bytes) -> Queue:
     queue = Queue(*_QUEUE.unpack_from(body))
     if len(body) > _QUEUE.size:
         queue.retries = Retries(*_RETRIES.unpack_from(body, _QUEUE.size))
+    sizes_at = _QUEUE.size + _RETRIES.size
+    if len(body) > sizes_at:
+        queue.nbytes, queue.dead_bytes, queue.uncounted = _SIZES.unpack_from(body, sizes_at)
     return queue
 
 
@@ -174,6 +200,15 @@ def scan_bodies(txn: ReadTransaction, queue_id: int, after: int) -> Iterator[tup
     """Sequence numbers and bodies after `after`, including those of purged messages."""
     prefix = _pack_id(queue_id)
     for key, row in txn.scan(Table.QUEUE_BODY, _pair(queue_id, after) + b"\x00"):
+        if not key.startswith(prefix):
+            return
+        yield _PAIR.unpack(key)[1], _decode_body(key, row)
+
+
+def scan_bodies_back(txn: ReadTransaction, queue_id: int, last: int) -> Iterator[tuple[int, Body]]:
+    """The same from `last` down."""
+    prefix = _pack_id(queue_id)
+    for key, row in txn.scan_back(Table.QUEUE_BODY, _pair(queue_id, last)):
         if not key.startswith(prefix):
             return
         yield _PAIR.unpack(key)[1], _decode_body(key, row)
@@ -335,6 +370,13 @@ def _decode_dead(death: int, key: bytes, row: bytes) -> Message:
 def delete_dead(txn: WriteTransaction, queue_id: int, dead: Message) -> None:
     delete_row(txn, Table.QUEUE_DEAD, _pair(queue_id, dead.death))
     delete_row(txn, Table.QUEUE_STATE, _pair(queue_id, dead.sequence))
+
+
+def size_in(table: Table, key: bytes, row: bytes) -> int:
+    """The payload bytes of a ready, pending or dead message, from its row."""
+    if table == Table.QUEUE_DEAD:
+        return _decode_dead(0, key, row).size
+    return (decode_ready(key, row) if table == _READIES else decode_pending(key, row)).size
 
 
 def delete_row(txn: WriteTransaction, table: Table, key: bytes) -> None:

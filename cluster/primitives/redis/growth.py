@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from cluster.gate.refusals import NO_SPACE
 from cluster.primitives.redis.replies import error
 from cluster.primitives.redis.table import COMMANDS, look_up
+from cluster.state.commands import OVER_LIMIT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -22,7 +22,6 @@ DATA: Final = 2
 """Adds new data or new work."""
 
 LEASE_BYTES_MAX: Final = 256
-NO_SPACE_REPLY: Final = error(f"MISCONF not run: {NO_SPACE[1].decode()}")
 
 
 def _names(text: str) -> frozenset[str]:
@@ -57,6 +56,12 @@ _OF_WORKERS: Final = re.compile(
     rb"|:__heartbeats__$"
 )
 """Keys that the workers of Celery, BullMQ, RQ and Dramatiq write apart from a take."""
+
+
+def reply_of(refusal: Sequence[Any]) -> bytes:
+    """The error for one command that the disks or a limit have no space for."""
+    word = "OOM" if refusal[0] == OVER_LIMIT else "MISCONF"
+    return error(f"{word} not run: {refusal[1].decode()}")
 
 
 def name_of(words: Words) -> str:

@@ -13,7 +13,7 @@ from cluster.gate.refusals import NO_SPACE
 from cluster.primitives.context import Context
 from cluster.primitives.redis import running
 from cluster.primitives.redis.database import Database
-from cluster.primitives.redis.growth import DATA, NO_SPACE_REPLY, growth_of_all
+from cluster.primitives.redis.growth import DATA, growth_of_all, reply_of
 from cluster.primitives.redis.replies import TooMuchError, error
 from cluster.primitives.redis.running import ENTRY_WORK_MAX, PIPELINE_BYTES_MAX, PIPELINE_WORK_MAX
 from cluster.primitives.redis.script_calls import ScriptCalls, draw_of
@@ -92,7 +92,8 @@ class Round:
         self.is_over = False
         """True if no further request may run."""
         self.growth_max = DATA
-        """Effects with a higher growth are refused for lack of disk space."""
+        self.refusal: Result = NO_SPACE
+        """Effects with a higher growth get this result."""
 
     def run(self, asked: Command) -> Command:
         """Runs a request, and returns the command for the log."""
@@ -138,12 +139,12 @@ class Round:
             calls.effects, calls.is_spoiled = [], True
             return running.undone(excess)
         if self._drops_effects(calls, 0):
-            return NO_SPACE
+            return self.refusal
         self._context.redis_work += len(commands) + len(watched) + db.take_work()
         return 0, REPLIES, replies
 
     def _drops_effects(self, calls: ScriptCalls, first: int) -> bool:
-        """Drops the effects from `first` on, if the disks have no space for them."""
+        """Drops the effects from `first` on, if there is no space for them."""
         if self.growth_max == DATA or growth_of_all(calls.effects[first:]) <= self.growth_max:
             return False
         del calls.effects[first:]
@@ -162,7 +163,7 @@ class Round:
             db.rests.position = len(replies)
             reply = running.run(db, words)
             if self._drops_effects(calls, effects):
-                reply = NO_SPACE_REPLY
+                reply = reply_of(self.refusal)
             elif calls.nbytes + nbytes + len(reply) > most:
                 del calls.effects[effects:]
                 text = f"ERR the reply has more than {most >> 20} MiB: send this apart from scripts"

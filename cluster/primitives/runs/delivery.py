@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.gate.refusals import malformed, out_of_range
 from cluster.levels import DEPLOYS, ENGINE, HISTORY, ORIGINS, RUNS
 from cluster.primitives.kv.operations import DELETE, INCR, PUT
+from cluster.primitives.queue.commands import enqueue_posted
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.runs import layouts, messages, orders, refusals, starting, system
@@ -72,8 +73,9 @@ POSTS: Final[Commands] = Commands(_OF_CLIENTS, ITEMS_MAX)
 """The posts of a report or commit."""
 ALL_POSTS: Final[Commands] = Commands({**_OF_CLIENTS, **_OF_RUNS}, ITEMS_MAX)
 
-_HANDLERS: Final[dict[int, Callable[[Context, Fields], object]]] = {
+_HANDLERS: Final[dict[int, Callable[[Context, Any], object]]] = {
     **{code: each.run for code, each in _WRITES.items()},
+    ENQUEUE: enqueue_posted,
     run_ops.START: starting.start_posted,
     layouts.ORIGIN_START: starting.start_posted,
     run_ops.SEND: messages.send_posted,

@@ -14,6 +14,7 @@ from cluster.levels import ACCESS
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
+from cluster.primitives.queue.limits import refuse_enqueues
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.refusals import POSTS_FULL
 from cluster.primitives.transaction.outcomes import Outcome, read_outcome
@@ -61,7 +62,9 @@ def commit(context: Context, command: CommitCommand) -> Result:
         found = 0 if record is None else record.version
         if found != version:
             return int(Reason.CAS_MISMATCH), found
-    refusal = _change(context, operations)
+    refusal = refuse_enqueues(context, posts) if context.quotas.queues else None
+    if refusal is None:
+        refusal = _change(context, operations)
     if refusal is not None:
         return refusal
     revision = context.revision

@@ -99,12 +99,14 @@ def _import_message(context: Context, full: bytes, queue: Queue, row: Row) -> in
             return REFUSED
         rows.put_dead(context.txn, queue.queue_id, message)
         queue.dead += 1
+        queue.dead_bytes += queue.counted(message)
         queue.last_death = max(queue.last_death, death)
     elif state == MESSAGE_READY:
         offer(context, full, queue, message)
     else:
         hold(context, queue, message, LEASED if state == MESSAGE_LEASED else DELAYED, until_ms)
     rows.insert_body(context.txn, queue.queue_id, sequence, Body(enqueued_at_ms, priority, payload))
+    queue.nbytes += queue.counted(message)
     queue.last_sequence = max(queue.last_sequence, sequence)
     return WRITTEN
 

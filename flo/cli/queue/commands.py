@@ -12,6 +12,7 @@ from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import block_option, duration_option, file_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.queue import dlq as queue_dlq
+from flo.cli.queue import limits as queue_limits
 from flo.cli.queue import settings as queue_settings
 from flo.cli.queue.messages import SEQUENCES, print_asked, print_messages
 from flo.client import FloClient
@@ -48,6 +49,8 @@ def queue_group() -> None:
 
 for _command in (
     queue_dlq.dlq_group,
+    queue_limits.limit_queue,
+    queue_limits.usage,
     queue_settings.configure,
     queue_settings.delete,
     queue_settings.info,

@@ -39,7 +39,7 @@ def list_queues(settings: Settings, prefix: str, limit: int) -> None:
     """
 
     async def work(client: FloClient) -> int:
-        queues, more = await _queues(client, prefix, limit)
+        queues, more = await find_queues(client, prefix, limit)
         if settings.output_format == "json":
             output.print_json({"queues": [_fields(each) for each in queues], "more": more})
         else:
@@ -50,7 +50,7 @@ def list_queues(settings: Settings, prefix: str, limit: int) -> None:
     with_client(settings, work)
 
 
-async def _queues(client: FloClient, prefix: str, limit: int) -> tuple[list[QueueInfo], bool]:
+async def find_queues(client: FloClient, prefix: str, limit: int) -> tuple[list[QueueInfo], bool]:
     queues: list[QueueInfo] = []
     cursor: bytes | None = None
     while True:

@@ -49,6 +49,7 @@ from flo.wire.messages.redis import RedisAwait, RedisRead, RedisReplies, RedisTa
 from flo.wire.messages.run import RunBody, RunResult
 from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
 from flo.wire.messages.stream import StreamBody, StreamResult
+from flo.wire.messages.usage import UsageBody, UsageResult
 from flo.wire.messages.worker import WorkerBody, WorkerPage, WorkerState
 from flo.wire.messages.workflow import WorkflowAnswer, WorkflowBody
 
@@ -335,6 +336,7 @@ Body: TypeAlias = (
     | AccessBody
     | BackupBody
     | MemberBody
+    | UsageBody
     | PartitionTableRequest
     | NodeListRequest
     | ClusterIdentityRequest
@@ -376,6 +378,7 @@ Result: TypeAlias = (
     | AccessResult
     | BackupResult
     | MemberResult
+    | UsageResult
     | PartitionTable
     | NodeList
     | ClusterIdentity

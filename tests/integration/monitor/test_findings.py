@@ -286,6 +286,24 @@ async def test_disk_filling(one: Watched, monkeypatch: pytest.MonkeyPatch) -> No
         free[0] = 5 << 40
 
 
+async def test_largest_data(one: Watched, fault: pytest.MonkeyPatch) -> None:
+    fault.setattr("cluster.monitor.disk.EVERY_S", 0.01)
+    await one.start(1)
+    async with one.client(namespace="tenant") as client:
+        await client.queue.enqueue_batch("mail", [bytes(1024)] * 30)
+        await client.stream.append("clicks", bytes(10 << 10))
+        assert await one.findings("largest_data") == []
+        fault.setattr("cluster.monitor.disk.full_in_s", lambda _: 3600)
+        async with one.finding("largest_data", "tenant is among the largest, with about 42"):
+            found = await one.findings("largest_data")
+            assert (found[1]["queue"], found[2]["stream"]) == ("mail", "clicks")
+            status = one.running[1]._parts.describe.status(None, digest=False)
+            assert b"tenant" in status
+            assert b"tenant" not in without_names(status)
+            await one.carry_out(found[2]["advice"].replace(" N`", " 1`"))
+            fault.setattr("cluster.monitor.disk.full_in_s", lambda _: 0)
+
+
 @linux_only
 async def test_slow_syncs(
     one: Watched, fault: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch

@@ -185,6 +185,10 @@ def _administration(run):
     for verb in ("freeze", "unfreeze", "compact", "verify"):
         if run.has(f"cluster {verb}"):
             run(f"cluster {verb}")
+    for group in ("queue", "namespace"):
+        if run.has(f"{group} limit"):
+            run(f"{group} limit", "limited", "--max-bytes", "1GiB")
+            run(f"{group} usage", "limited")
     run("cluster wait")
     run("doctor")
     del run.entries["doctor"]["exit_code"]  # A slow disk is a finding.

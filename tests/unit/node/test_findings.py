@@ -265,6 +265,11 @@ CASES = [
     ),
     (_nodes(vitals=Vitals(differing=(1,))), "replicas_differ", "partition 1: the last comparison"),
     (_nodes(vitals=Vitals(set_aside_bytes=2048)), "state_set_aside", "node 3 keeps 2.0 KiB"),
+    (
+        _nodes(vitals=Vitals(affected=(Affected("largest_data", "a", "q", "", 9, "queue"),))),
+        "largest_data",
+        "queue q in namespace a",
+    ),
     (_nodes(vitals=Vitals(frozen=(1, 2))), "cluster_frozen", "partitions 1 and 2: frozen"),
     (_nodes(vitals=Vitals(full_maps=(1,))), "map_full", "has outgrown its memory map"),
     (_nodes(vitals=Vitals(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),

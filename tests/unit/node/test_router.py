@@ -113,6 +113,7 @@ from flo.wire.messages.stream import (
     StreamRead,
     StreamTrim,
 )
+from flo.wire.messages.usage import NamespaceLimit, NamespaceUsageRead, QueueLimit, QueueUsageRead
 from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerDrain,
@@ -163,6 +164,10 @@ BODIES: dict[int, Body] = {
     0xF00F: ClusterIdentityRequest(),
     0xF030: NamespaceList(0, 10),
     0xF031: NamespaceSet(0, NS, 0),
+    0xF0E0: QueueLimit(NS, b"q", 1, None),
+    0xF0E1: QueueUsageRead(NS, b"q"),
+    0xF0E2: NamespaceLimit(NS, 0, 0),
+    0xF0E3: NamespaceUsageRead(0, NS, 0),
     0xF034: KvTtl(NS, b"k"),
     0xF035: KvDeletePrefix(0, NS, b"k"),
     0xF036: KvWatch(0, NS, b"k", False, None),

@@ -12,10 +12,12 @@ from cluster.primitives.kv.namespaces import NAMESPACE_SET
 from cluster.primitives.kv.removal import DELETE_PREFIX
 from cluster.primitives.table import COMMANDS, RULES, is_command
 from cluster.primitives.transaction.layouts import TXN_COMMIT
+from cluster.primitives.usage.operations import NAMESPACE_MARK
 from cluster.state import commands
 from cluster.state.commands import OPEN_SESSION, Command, decode_entry, encode_entry
 from cluster.state.errors import UnknownCommand
 from cluster.state.packing import pack
+from flo.wire.admin.usage_ops import NAMESPACE_LIMIT, QUEUE_LIMIT
 from tests.unit.state import export_kit, stream_kit
 from tests.unit.state.export_kit import bring_back
 from tests.unit.state.helpers import (
@@ -63,6 +65,9 @@ ALL: list[Command] = [
     open_session(2**64 - 1),
     (0xF0B3, 0, 0, 0, 7, 1),
     (NAMESPACE_SET, 0, 0, 0, b"default", 2**64 - 1),
+    (NAMESPACE_LIMIT, 0, 0, 0, b"default", 2**64 - 1),
+    (NAMESPACE_MARK, 0, 0, 0, b"default", 1, 1),
+    (QUEUE_LIMIT, 0, 0, 0, b"default", b"q", 2**50, None),
     (DELETE_PREFIX, 0, 0, 0, b"default", b"a/", b"a/7", 128),
     (TXN_COMMIT, 0, 0, 0, 2**64 - 1, ((PUT, *put(b"k", b"v")[4:]), (INCR, b"default", b"n", 1))),
     *((code, 0, 0, 0, *fields) for code, fields in OF_RUNS.items()),

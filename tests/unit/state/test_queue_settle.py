@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cluster.levels import QUOTAS
 from cluster.primitives.queue import moves as queue_moves
 from cluster.primitives.queue.commands import LARGE_MAX
 from cluster.state.store import Table
@@ -69,10 +70,9 @@ class TestTokens:
         bench.rise()
         assert bench.messages(result)[0][3] == 1, "an earlier result is still readable"
 
-    def test_rows_are_as_short_as_before_without_excused_deliveries(
-        self, bench: QueueBench
-    ) -> None:
-        below = QueueBench()
+    def test_rows_are_as_short_as_before_without_excused_deliveries(self) -> None:
+        bench, below = QueueBench(), QueueBench()
+        bench.rise(QUOTAS - 1)  # From there on, the record also counts bytes.
         for each in (bench, below):
             each.run(*(enqueue(b"%d" % number, delay_ms=number) for number in range(4)))
             each.take(1)

@@ -66,6 +66,7 @@ from tests.unit.wire import (
     vectors_queue,
     vectors_runs,
     vectors_stream,
+    vectors_usage,
     vectors_watch,
     vectors_worker,
     vectors_workflow,
@@ -117,6 +118,7 @@ EXAMPLES = {
     **vectors_access.EXAMPLES,
     **vectors_backup.EXAMPLES,
     **vectors_members.EXAMPLES,
+    **vectors_usage.EXAMPLES,
 }
 
 REQUESTS = load("requests.jsonl", {})
@@ -136,6 +138,7 @@ OWN = [
     *load("own_access.jsonl", CODES),
     *load("own_backup.jsonl", CODES),
     *load("own_members.jsonl", CODES),
+    *load("own_usage.jsonl", CODES),
 ]
 OWN_REQUESTS = [vector for vector in OWN if vector.row["kind"] == "request"]
 OWN_RESPONSES = [vector for vector in OWN if vector.row["kind"] == "response"]

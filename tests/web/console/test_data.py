@@ -443,3 +443,14 @@ async def test_what_is_missing_is_told_without_an_error(
     await console.shows("A browser cannot put the name")
     await console.open("nowhere")
     await console.shows("No such page")
+
+
+async def test_usage_and_limits_are_shown(console: Console, client: FloClient) -> None:
+    await client.queue.set_limits("mail", max_messages=5, max_bytes=1 << 20)
+    await client.queue.enqueue("mail", bytes(512 << 10))
+    await client.namespaces.set_limit(console.namespace, max_bytes=1024)
+    await console.open("queues", "mail")
+    await expect(console.figure("Size")).to_have_text("512 KiB of 1 MiB")
+    await expect(console.figure("Limit")).to_have_text("1 of 5")
+    await console.open()
+    await expect(console.rows("Usage").filter(has_text="Full")).to_contain_text("512 KiB")

@@ -20,6 +20,7 @@ import {
 } from "../ui.js";
 import { html, useState } from "../vendor/standalone.module.js";
 import { FAILED } from "./run.js";
+import { Usage } from "./usage.js";
 import { Work } from "./work.js";
 
 /** Each partition with its leader, and for each of its replicas what that node has told last. */
@@ -337,6 +338,7 @@ export function Overview({ route, cluster, access }) {
           ${may(access, "read", route.namespace) && html`<${Work} route=${route} status=${status} />`}
           ${status.hosted && html`<${Rates} />`}
           <${Nodes} status=${status} partitions=${partitions} access=${access} />
+          <${Usage} route=${route} />
           <${Partitions} route=${route} partitions=${partitions} />
         `;
       }}

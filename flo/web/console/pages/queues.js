@@ -1,7 +1,7 @@
 import { find, path, useLive, useRates, write } from "../api.js";
 import { bytesIn, shown } from "../bytes.js";
 import { ask, Field, TimeField } from "../dialog.js";
-import { count, NOTHING, plural, rate, span } from "../format.js";
+import { count, NOTHING, plural, rate, size, span } from "../format.js";
 import { href } from "../route.js";
 import { example } from "../snippets.js";
 import {
@@ -95,6 +95,15 @@ function flowOf(rateOf, { queue, last_seq: arrived, ready, delayed, leased }) {
 
 const age = ({ oldest_ms: ms }) =>
   ms ? span(Math.max(Math.round((Date.now() - ms) / 1000), 1) * 1000) : NOTHING;
+
+function usageOf(usage) {
+  if (!usage) return {};
+  const { messages, payload_bytes: bytes, max_messages: maxMessages, max_bytes: maxBytes } = usage;
+  return {
+    Size: maxBytes ? `${size(bytes)} of ${size(maxBytes)}` : size(bytes),
+    ...(maxMessages && { Limit: `${count(messages)} of ${count(maxMessages)}` }),
+  };
+}
 
 function List({ route }) {
   const { prefix, cursor } = route.query;
@@ -207,7 +216,9 @@ function Queue({ route, queue }) {
     async (get) => {
       const info = await find(get, "queue", queue, { details: true });
       const { messages } = info ? await get(path`queues/${queue}/${tab}`, { limit }) : {};
-      return { info, messages, tab };
+      // Nodes before 0.18.0 cannot answer this.
+      const usage = info && (await get(path`queues/${queue}/usage`).catch(() => null));
+      return { info, messages, tab, usage };
     },
     [tab, limit],
   );
@@ -246,6 +257,7 @@ function Queue({ route, queue }) {
                   In: rate(flowOf(rateOf, info).in),
                   Out: rate(flowOf(rateOf, info).out),
                   Oldest: age(info),
+                  ...usageOf(data.usage),
                 }}
               />
               <${Card} tools=${tools}>

@@ -1,0 +1,97 @@
+"""What a node knows of the limited namespaces and queues in all partitions."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.gate.refusals import namespace_full, queue_full
+from cluster.primitives.growth import grown_namespaces
+from cluster.primitives.queue.limits import enqueued_by, refuse_excess
+from cluster.primitives.usage.weights import ITEM_BYTES
+from cluster.state.commands import OVER_LIMIT
+from flo.wire.routing import partition_of
+from flo.wire.runs.run_ops import COMMIT
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from cluster.primitives.usage.quotas import Quotas
+    from cluster.state.commands import Result
+
+_TOLERANCE: Final = 100
+"""Together, the leaders may leave this fraction of a limit uncounted."""
+
+
+class ClusterUsage:
+    def __init__(self, partition_count: int) -> None:
+        self.full_queues: dict[int, dict[bytes, tuple[int, ...]]] = {}
+        """By partition and full key: messages, bytes, and their limits."""
+        self.hurried: set[int] = set()
+        """Partitions that have accepted so much that they should count it now."""
+        self._partition_count = partition_count
+        self._shares: dict[int, dict[bytes, int]] = {}
+        self._sums: dict[bytes, tuple[int, int]] = {}
+        """By namespace: its bytes, and the number of partitions that have reported them."""
+        self._accepted: dict[int, dict[bytes, int]] = {}
+
+    def set_share(self, partition: int, share: dict[bytes, int]) -> None:
+        self._accepted.pop(partition, None)
+        before = self._shares.get(partition, {})
+        if share != before:
+            self._shares[partition] = share
+            self._add(share, 1)
+            self._add(before, -1)
+
+    def _add(self, share: dict[bytes, int], sign: int) -> None:
+        for namespace, nbytes in share.items():
+            used, count = self._sums.pop(namespace, (0, 0))
+            if count + sign:
+                self._sums[namespace] = (used + sign * nbytes, count + sign)
+
+    def is_full(self, quotas: Quotas, namespace: bytes) -> bool:
+        """Until all partitions have reported, as after a restart, the stored verdict holds."""
+        limit = quotas.namespaces.get(namespace)
+        if limit is None:
+            return False
+        used, count = self._sums.get(namespace, (0, 0))
+        return used >= limit or (count < self._partition_count and namespace in quotas.full)
+
+    def admit(
+        self, partition: int, quotas: Quotas, command: Sequence[Any], size: int
+    ) -> Result | None:
+        """The refusal if a command may add no data."""
+        if quotas.namespaces:
+            for namespace in grown_namespaces(command):
+                refusal = self._admit(partition, quotas, namespace, size)
+                if refusal is not None:
+                    return refusal
+        if command[0] == COMMIT and self.full_queues:
+            return self._refuse_enqueues(partition, command[7])
+        return None
+
+    def _admit(self, partition: int, quotas: Quotas, namespace: bytes, size: int) -> Result | None:
+        """Refuses new data for a full namespace, or notes its approximate size."""
+        limit = quotas.namespaces.get(namespace)
+        if limit is None:
+            return None
+        if self.is_full(quotas, namespace):
+            return OVER_LIMIT, namespace_full(namespace, limit).encode()
+        accepted = self._accepted.setdefault(partition, {})
+        accepted[namespace] = accepted.get(namespace, 0) + size + ITEM_BYTES
+        free = limit - self._sums.get(namespace, (0, 0))[0]
+        if accepted[namespace] * self._partition_count > max(free // 2, limit // _TOLERANCE):
+            self.hurried.add(partition)
+        return None
+
+    def _refuse_enqueues(self, partition: int, posts: Sequence[Any]) -> Result | None:
+        """A refusal if a commit has messages for a full queue of another partition."""
+        for full, items in enqueued_by(posts).items():
+            namespace, _, name = full[2:].partition(b"\x00")
+            home = partition_of(namespace, name, self._partition_count)
+            known = self.full_queues.get(home, {}).get(full)
+            if known is not None and home != partition:
+                added = (len(items), sum([len(item[0]) for item in items]))
+                excess = refuse_excess(full, (known[0], known[1]), (known[2], known[3]), added)
+                if excess is not None:
+                    return OVER_LIMIT, queue_full(excess).encode()
+        return None

@@ -1,0 +1,68 @@
+"""Whether new messages fit within the limits of their queue."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from cluster.primitives.queue import dedup
+from cluster.primitives.queue.layouts import ENQUEUE
+from cluster.primitives.queue.rows import queue_key
+from cluster.state.commands import QUEUE_FULL
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from cluster.primitives.context import Context
+    from cluster.primitives.queue.layouts import BatchItem
+    from cluster.state.commands import Result
+
+
+def refuse_items(context: Context, full: bytes, items: Sequence[BatchItem]) -> Result | None:
+    """A refusal unless all fit. An item that its deduplication key skips needs no space."""
+    limits = context.quotas.queues.get(full)
+    if limits is None:
+        return None
+    queue = context.queues.get(context.txn, full)
+    if queue is None:
+        return None
+    count = nbytes = 0
+    seen: set[bytes] = set()
+    for payload, _, _, name in items:
+        if name is not None:
+            key = dedup.key_of(queue.queue_id, name)
+            if key in seen or dedup.holder_of(context, queue, key) is not None:
+                continue
+            seen.add(key)
+        count += 1
+        nbytes += len(payload)
+    return refuse_excess(full, (queue.held, queue.held_bytes), limits, (count, nbytes))
+
+
+def refuse_excess(
+    full: bytes, used: tuple[int, int], limits: tuple[int, int], added: tuple[int, int]
+) -> Result | None:
+    """Each pair has messages and bytes."""
+    if added[0] and 0 < limits[0] < used[0] + added[0]:
+        return QUEUE_FULL, full[2:], b"messages", limits[0], used[0], added[0]
+    if added[0] and 0 < limits[1] < used[1] + added[1]:
+        return QUEUE_FULL, full[2:], b"bytes", limits[1], used[1], added[1]
+    return None
+
+
+def enqueued_by(posts: Sequence[Any]) -> dict[bytes, list[BatchItem]]:
+    """The messages among posts, by the full key of their queue."""
+    items: dict[bytes, list[BatchItem]] = {}
+    for post in posts:
+        if post[0] == ENQUEUE:
+            item = (post[3], post[4], post[5], post[6])
+            items.setdefault(queue_key(post[1], post[2]), []).append(item)
+    return items
+
+
+def refuse_enqueues(context: Context, posts: Sequence[Any]) -> Result | None:
+    """A refusal if a commit would exceed the limit of a queue in its own partition."""
+    for full, items in enqueued_by(posts).items():
+        refusal = refuse_items(context, full, items)
+        if refusal is not None:
+            return refusal
+    return None

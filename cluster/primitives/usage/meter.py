@@ -1,0 +1,87 @@
+"""The bytes of each namespace in one replica's store. They are in memory, not part of the state."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.kv import keyspace
+from cluster.primitives.runs.record import read_run
+from cluster.primitives.usage.weights import RUNS, kind_of, namespace_of, weigh, weigh_run
+from cluster.state.errors import CorruptState
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from cluster.primitives.usage.scan import Scan
+    from cluster.state.overlay import Overlay
+    from cluster.state.rests import Rests
+
+LAZILY: Final = 1
+SOON: Final = 2
+"""How urgently somebody wants a new scan."""
+
+
+class Meter:
+    """A scan counts all namespaces. Each store then updates the sums of those with a limit."""
+
+    def __init__(self, index: int) -> None:
+        self.last: Scan | None = None
+        """The latest complete scan."""
+        self.scan: Scan | None = None
+        """The one in progress."""
+        self.wanted = 0
+        self.wants_store = False
+        self.quota_changes = -1
+        """`Quotas.changes` when the tracked namespaces were last compared with the limits."""
+        self.index = index
+        """The last stored entry."""
+        self._deltas: list[tuple[list[int], int, int]] = []
+
+    def track_only(self, limited: frozenset[bytes]) -> bool:
+        """Stops tracking all others. False if some of them need a new scan."""
+        tracked: frozenset[bytes] = frozenset()
+        for scan in (self.last, self.scan):
+            if scan is not None:
+                tracked = scan.tracked & limited
+                scan.tracked = tracked
+        return tracked == limited
+
+    def before_store(self, changes: Overlay, rests: Rests) -> None:
+        """Compares the changed records with the stored ones."""
+        self._deltas = []
+        try:
+            for scan in (self.last, self.scan):
+                if scan is not None and scan.tracked:
+                    self._compare_keys(scan, changes, rests)
+                    self._compare_runs(scan, changes, rests)
+        except CorruptState:
+            # No entry needed this row, so the replica continues. The next scan reports it.
+            self.last, self.scan, self.quota_changes = None, None, -1
+
+    def stored(self, index: int) -> None:
+        self.index = index
+        for totals, kind, delta in self._deltas:
+            totals[kind] += delta
+        self._deltas = []
+
+    def _compare_keys(self, scan: Scan, changes: Overlay, rests: Rests) -> None:
+        below, counted = changes.below, scan.all_counted
+        short = [key for key in changes.changed(Table.KV) if len(key) < keyspace.PIECE_BYTES]
+        for full in short + list(changes.long_keys):
+            rests.step()
+            namespace = namespace_of(full)
+            if namespace in scan.tracked and scan.has_passed(full, is_run=False):
+                old = weigh(below, full, keyspace.get_unflushed(below, full), all_counted=counted)
+                record = keyspace.get_unflushed(changes, full)
+                delta = weigh(changes, full, record, all_counted=counted) - old
+                self._deltas.append((scan.totals[namespace], kind_of(full), delta))
+
+    def _compare_runs(self, scan: Scan, changes: Overlay, rests: Rests) -> None:
+        below = changes.below
+        for key in changes.changed(Table.RUNS):
+            rests.step()
+            if scan.has_passed(key, is_run=True):
+                old, new = read_run(below, key), read_run(changes, key)
+                if old is not None and old.namespace in scan.tracked:
+                    self._deltas.append((scan.totals[old.namespace], RUNS, -weigh_run(below, old)))
+                if new is not None and new.namespace in scan.tracked:
+                    self._deltas.append((scan.totals[new.namespace], RUNS, weigh_run(changes, new)))

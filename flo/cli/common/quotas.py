@@ -1,0 +1,20 @@
+"""What the commands for limits of queues and namespaces share."""
+
+import click
+
+from flo.cli.config.values import ValueProblemError, bytes_of
+from flo.wire.limits import QUOTA_MAX
+
+
+def max_bytes_of(_ctx: click.Context, _param: click.Parameter, value: str | None) -> int | None:
+    if value is None:
+        return None
+    try:
+        nbytes = bytes_of(value)
+    except ValueProblemError as error:
+        raise click.BadParameter(str(error)) from error
+    except OverflowError:
+        nbytes = QUOTA_MAX + 1
+    if nbytes > QUOTA_MAX:
+        raise click.BadParameter(f"at most {QUOTA_MAX} bytes; 0 removes the limit")
+    return nbytes

@@ -1,0 +1,89 @@
+"""The operations on limits and usage, which only our own client uses (v1 frames)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from flo.wire.codec.base import Codec
+from flo.wire.codec.op import KEY_READ, KEY_WRITE, Op, Traits, messages, row
+from flo.wire.codec.packed import node_row
+from flo.wire.codec.payload import EMPTY_PAYLOAD
+from flo.wire.limits import (
+    KEY_WITH_NAMESPACE_BYTES_MAX,
+    NAMESPACE_BYTES_MAX,
+    QUOTA_MAX,
+    U16_MAX,
+    U32_MAX,
+    U64_MAX,
+    check_length,
+    check_queue,
+)
+from flo.wire.messages import usage
+from flo.wire.shapes import Answer, Blob, Int, Many, Maybe, Record, items_of, pack, unpack
+
+if TYPE_CHECKING:
+    from flo.wire.codec.payload import Payload
+
+QUEUE_LIMIT: Final = 0xF0E0
+QUEUE_USAGE: Final = 0xF0E1
+NAMESPACE_LIMIT: Final = 0xF0E2
+NAMESPACE_USAGE: Final = 0xF0E3
+_NUMBERS_BYTES_MAX: Final = 64
+
+
+def _row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
+    """The namespace and the queue have their places in the payload; its value has the numbers."""
+    names = 2 if "queue" in request.names else 1
+
+    def decode(payload: Payload, _value_bytes_max: int) -> object:
+        check_length("request", payload.value, _NUMBERS_BYTES_MAX)
+        if names == 2:
+            check_queue(payload.namespace, payload.key)
+        numbers = items_of(unpack(payload.value), "the request")
+        return request.read((payload.namespace, payload.key)[:names] + numbers, "the request")
+
+    def encode(body: tuple[Any, ...]) -> Payload:
+        key = body[1] if names == 2 else b""
+        return EMPTY_PAYLOAD._replace(namespace=body[0], key=key, value=pack(body[names:]))
+
+    def decode_result(data: bytes, _request: object) -> object:
+        return answer.read(unpack(data), "the answer")
+
+    codec: Any = Codec(decode, encode, pack, decode_result)
+    kinds: Any = (request.kind, answer.kind)
+    return row(code, name, traits, messages(kinds[0], kinds[1], codec, None))
+
+
+_NAMESPACE, _QUEUE = Blob(1, NAMESPACE_BYTES_MAX), Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX)
+_PARTITION, _LIMIT = Int(0, U16_MAX), Int(0, QUOTA_MAX)
+
+ROWS: Final[tuple[Op, ...]] = (
+    _row(
+        QUEUE_LIMIT,
+        "queue.limit",
+        KEY_WRITE,
+        Record(usage.QueueLimit, _NAMESPACE, _QUEUE, Maybe(_LIMIT), Maybe(_LIMIT)),
+        Answer(usage.LimitsSet),
+    ),
+    _row(
+        QUEUE_USAGE,
+        "queue.usage",
+        KEY_READ,
+        Record(usage.QueueUsageRead, _NAMESPACE, _QUEUE),
+        Answer(usage.QueueUsed),
+    ),
+    _row(
+        NAMESPACE_LIMIT,
+        "namespace.limit",
+        Traits("write", "partition", True),
+        Record(usage.NamespaceLimit, _NAMESPACE, _PARTITION, _LIMIT),
+        Answer(usage.LimitsSet),
+    ),
+    node_row(
+        NAMESPACE_USAGE,
+        "namespace.usage",
+        Traits("read", "partition", True),
+        Record(usage.NamespaceUsageRead, _PARTITION, Blob(0, NAMESPACE_BYTES_MAX), Int(0, U64_MAX)),
+        Answer(usage.PartitionUsage, namespaces=Many(Answer(usage.NamespaceUsed), U32_MAX)),
+    ),
+)
