@@ -30,6 +30,7 @@ from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
 from cluster.raft.types import NodeId
 from cluster.state.errors import CorruptState
+from cluster.state.store import verified_reads
 from cluster.util.byte_budget import Room
 from flo.wire.status import Reason
 
@@ -217,7 +218,7 @@ class Partition:
         try:
             if self.is_changing:
                 with self.replica.backing.read() as stored:
-                    return read(stored)
+                    return read(verified_reads(stored))
             with self.replica.view(whole=False) as (txn, _):
                 return read(txn)
         except Exception as error:

@@ -9,6 +9,7 @@ the key.
 from __future__ import annotations
 
 from itertools import islice
+from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.state.checksum import corrupt, is_sealed
@@ -27,6 +28,9 @@ if TYPE_CHECKING:
 
 LARGE_BYTES: Final = 16 << 10
 _LARGE_ROWS_MAX: Final = 4096
+_RUN_ROWS: Final = 4
+"""Fewer rows in one gap are quicker one by one."""
+_unpack_crc: Final = Struct("<I").unpack_from
 
 
 class DamagedRange(NamedTuple):
@@ -124,18 +128,15 @@ class VerifiedTable:
             key, value = rows[at]
             if self._damaged:
                 self._avoid_damage(key)
-            end = at + 1
-            if not self._seek(key):
-                while end < count and self._high > rows[end][0] > rows[end - 1][0]:
-                    end += 1
-            if end == at + 1:
+            ahead = at + _RUN_ROWS - 1
+            if self._seek(key) or ahead >= count or rows[ahead][0] >= self._high:
                 cursor.put(key, value)
+                if len(key) >= PIECE_BYTES:
+                    self._long_rows.note(self._table, key, value)
+                at += 1
             else:
-                self._fill_gap(rows[at:end])
-            self._high, at = b"", end
-        for key, value in rows:
-            if len(key) >= PIECE_BYTES:
-                self._long_rows.note(self._table, key, value)
+                at = self._fill_gap(rows, at)
+        self._high = b""
 
     def delete(self, key: bytes) -> bool:
         if self._damaged:
@@ -150,45 +151,63 @@ class VerifiedTable:
 
     def _seek(self, key: bytes) -> bool:
         """Whether the key exists; the cursor is then at its row. Verifies the row or the gap."""
-        cursor, high = self._cursor, END
+        cursor, large, low, high = self._cursor, self._large, b"", END
+        # The common case, a short and intact neighbour, is decided here without a call.
         if cursor.set_range(key):
             high = cursor.key()
             if high == key:
                 self._verify(key, cursor.value(), key)
                 return True
-            if high < key:
-                raise self._disorder(high)
-            self._verify_neighbour(cursor, high, key, 1)
+            value: bytes = b"" if large and high in large else cursor.value()
+            if not (
+                4 <= len(value) < LARGE_BYTES
+                and high > key
+                and crc32(high + value[4:]) == _unpack_crc(value)[0]
+            ):
+                self._neighbour(cursor, key, 1)
             is_placed = cursor.prev()
         else:
             is_placed = cursor.last()
-        self._low = self._neighbour(cursor, key, -1) if is_placed else b""
-        self._high = high
+        if is_placed:
+            low = cursor.key()
+            value = b"" if large and low in large else cursor.value()
+            if not (
+                4 <= len(value) < LARGE_BYTES
+                and low < key
+                and crc32(low + value[4:]) == _unpack_crc(value)[0]
+            ):
+                self._neighbour(cursor, key, -1)
+        self._low, self._high = low, high
         return False
 
-    def _fill_gap(self, rows: list[tuple[bytes, bytes]]) -> None:
-        """A damaged branch could send some of the rows elsewhere."""
-        cursor, keys = self._cursor, [row[0] for row in rows]
-        cursor.putmulti(rows)
+    def _fill_gap(self, rows: list[tuple[bytes, bytes]], at: int) -> int:
+        """Writes the rows from `at` on that ascend within the gap; returns where they end."""
+        cursor, last, high = self._cursor, self._low, self._high
+        keys: list[bytes] = []
+        for position in range(at, len(rows)):
+            key, value = rows[position]
+            if not last < key < high:
+                break
+            if len(key) >= PIECE_BYTES:
+                self._long_rows.note(self._table, key, value)
+            keys.append(key)
+            last = key
+        cursor.putmulti(rows[at : at + len(keys)])
+        # A damaged branch could have sent some of them elsewhere.
         cursor.set_range(keys[0])
         if list(islice(cursor.iternext(values=False), len(keys))) != keys:
             raise self._disorder(keys[0])
+        return at + len(keys)
 
     def _neighbour(self, cursor: lmdb.Cursor[bytes], sought: bytes, side: int) -> bytes:
         """The key at the cursor, which must be before (-1) or after (1) `sought`."""
         key: bytes = cursor.key()
         if key >= sought if side < 0 else key <= sought:
             raise self._disorder(key)
-        self._verify_neighbour(cursor, key, sought, side)
-        return key
-
-    def _verify_neighbour(
-        self, cursor: lmdb.Cursor[bytes], key: bytes, sought: bytes, side: int
-    ) -> None:
         large = self._large
         if large and key in large:
             self._check_beyond(cursor, key, side)
-            return
+            return key
         value: bytes = cursor.value()
         if not self._verify(key, value, sought):
             self._check_beyond(cursor, key, side)
@@ -196,6 +215,7 @@ class VerifiedTable:
             if len(large) >= _LARGE_ROWS_MAX:
                 large.pop()
             large.add(key)
+        return key
 
     def _check_beyond(self, cursor: lmdb.Cursor[bytes], key: bytes, side: int) -> None:
         """In place of a checksum: a key that misleads a search is out of order with the next row on
