@@ -8,6 +8,7 @@ keys.json                    the API keys last in force (`cluster/control/key_fi
 keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
 restore.part                 `flo restore` has not finished this directory
 initialized                  the write-ahead log has existed: if it is missing, data is lost
+crash                        the stack of a crash (`cluster/storage/crash_file.py`)
 log.marks                    how far it has been synced (`cluster/storage/log_marks.py`)
 *.spare.json                 copies (`cluster/control/spare_files.py`)
 damaged-N/, set-aside.json   data that had lost entries (`cluster/control/set_aside.py`)

@@ -301,6 +301,8 @@ def refusal_of(result: Result) -> Refusal:
         return over_limit(cast(bytes, result[1]).decode())
     if code == QUEUE_FULL:
         return over_limit(queue_full(result))
+    if code == NO_SUCH_KEY.reason and len(result) == 1:
+        return NO_SUCH_KEY  # Every missed get.
     if code == GROUP_LOCKED:
         text = "the group is exclusive, and as many consumers stand by as it allows"
         return Refusal(Reason.UNCLASSIFIED, Ran.NO, text, Status.GROUP_LOCKED)

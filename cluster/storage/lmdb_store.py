@@ -203,8 +203,8 @@ class LmdbStore:
                 writemap=False,  # with it, a full disk is a SIGBUS
                 **({} if file_bytes else _OLDEST_FORMAT),
             )
-        except lmdb.MemoryError as error:
-            raise no_address_space(self._file) from error
+        except lmdb.MemoryError as unmapped:
+            raise no_address_space(self._file) from unmapped
         except DAMAGE as error:
             raise CorruptState(f"{path}: {error}; remove this replica's state") from error
         try:

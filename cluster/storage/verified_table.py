@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 LARGE_BYTES: Final = 16 << 10
 _LARGE_ROWS_MAX: Final = 4096
-_RUN_ROWS: Final = 4
+_RUN_ROWS: Final = 3
 """Fewer rows in one gap are quicker one by one."""
 _unpack_crc: Final = Struct("<I").unpack_from
 
@@ -79,8 +79,8 @@ class VerifiedTable:
             self._avoid_damage(key)
         value: bytes | None = self._cursor.get(key)
         if value is None:
-            if not self._low < key < self._high and self._seek(key):
-                raise self._disorder(key)
+            if not self._low < key < self._high:
+                self._verify_gap(self._cursor, key, is_filled=False)
         elif not self._is_kv or len(key) == PIECE_BYTES:  # `keyspace` verifies each record.
             self._verify(key, value, key)
         return value
@@ -122,42 +122,49 @@ class VerifiedTable:
                 yield key, value
 
     def put_all(self, rows: list[tuple[bytes, bytes]]) -> None:
-        """Ascending rows that fall into one gap share its verification."""
-        cursor, at, count = self._cursor, 0, len(rows)
+        """A new row is verified where LMDB has put it, since two searches in a damaged page may end
+        in different places. After an error the transaction must be rolled back."""
+        cursor, at, count = self._new_cursor(), 0, len(rows)
         while at < count:
             key, value = rows[at]
+            at += 1
             if self._damaged:
                 self._avoid_damage(key)
-            ahead = at + _RUN_ROWS - 1
-            if self._seek(key) or ahead >= count or rows[ahead][0] >= self._high:
-                cursor.put(key, value)
-                if len(key) >= PIECE_BYTES:
-                    self._long_rows.note(self._table, key, value)
-                at += 1
+            if len(key) >= PIECE_BYTES:
+                self._long_rows.note(self._table, key, value)
+            if cursor.put(key, value, True, False):  # Without overwriting; keywords are slower.
+                self._verify_gap(cursor, key, is_filled=True)
+                if at + _RUN_ROWS <= count and rows[at + _RUN_ROWS - 1][0] < self._high:
+                    at = self._fill_gap(cursor, rows, at)
             else:
-                at = self._fill_gap(rows, at)
+                # The cursor is on the row's page now, so the next two calls search alike.
+                old: bytes | None = cursor.get(key)
+                if old is None:
+                    raise self._disorder(key)
+                self._verify(key, old, key)
+                cursor.put(key, value)
         self._high = b""
 
     def delete(self, key: bytes) -> bool:
         if self._damaged:
             self._avoid_damage(key)
-        if not self._seek(key):
+        value: bytes | None = self._cursor.get(key)
+        if value is None:
+            self._verify_gap(self._cursor, key, is_filled=False)
             return False
+        self._verify(key, value, key)
         self._large.discard(key)
         try:
             return self._cursor.delete()
         except SystemError as error:  # How the module reports an error about the following row.
             raise corrupt(self._table, key, str(error.__cause__)) from error
 
-    def _seek(self, key: bytes) -> bool:
-        """Whether the key exists; the cursor is then at its row. Verifies the row or the gap."""
-        cursor, large, low, high = self._cursor, self._large, b"", END
+    def _verify_gap(self, cursor: lmdb.Cursor[bytes], key: bytes, *, is_filled: bool) -> None:
+        """The rows around a key that is missing, or that was just inserted at the cursor."""
+        large, low, high = self._large, b"", END
         # The common case, a short and intact neighbour, is decided here without a call.
-        if cursor.set_range(key):
+        if cursor.next() if is_filled else cursor.set_range(key):
             high = cursor.key()
-            if high == key:
-                self._verify(key, cursor.value(), key)
-                return True
             value: bytes = b"" if large and high in large else cursor.value()
             if not (
                 4 <= len(value) < LARGE_BYTES
@@ -168,7 +175,7 @@ class VerifiedTable:
             is_placed = cursor.prev()
         else:
             is_placed = cursor.last()
-        if is_placed:
+        if cursor.prev() if is_filled else is_placed:
             low = cursor.key()
             value = b"" if large and low in large else cursor.value()
             if not (
@@ -178,12 +185,13 @@ class VerifiedTable:
             ):
                 self._neighbour(cursor, key, -1)
         self._low, self._high = low, high
-        return False
 
-    def _fill_gap(self, rows: list[tuple[bytes, bytes]], at: int) -> int:
-        """Writes the rows from `at` on that ascend within the gap; returns where they end."""
-        cursor, last, high = self._cursor, self._low, self._high
-        keys: list[bytes] = []
+    def _fill_gap(
+        self, cursor: lmdb.Cursor[bytes], rows: list[tuple[bytes, bytes]], at: int
+    ) -> int:
+        """Writes the rows from `at` on that ascend in the gap after the last; returns their end."""
+        last, high = rows[at - 1][0], self._high
+        keys = [last]
         for position in range(at, len(rows)):
             key, value = rows[position]
             if not last < key < high:
@@ -192,12 +200,13 @@ class VerifiedTable:
                 self._long_rows.note(self._table, key, value)
             keys.append(key)
             last = key
-        cursor.putmulti(rows[at : at + len(keys)])
-        # A damaged branch could have sent some of them elsewhere.
+        end = at + len(keys) - 1
+        cursor.putmulti(rows[at:end])
+        # A damaged key could have sent some of them elsewhere.
         cursor.set_range(keys[0])
         if list(islice(cursor.iternext(values=False), len(keys))) != keys:
             raise self._disorder(keys[0])
-        return at + len(keys)
+        return end
 
     def _neighbour(self, cursor: lmdb.Cursor[bytes], sought: bytes, side: int) -> bytes:
         """The key at the cursor, which must be before (-1) or after (1) `sought`."""

@@ -204,4 +204,4 @@ def campaign(folder, mode, count, seed):
 if __name__ == "__main__":
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     _, path, how, *numbers = sys.argv
-    print(json.dumps(campaign(Path(path), how, *map(int, numbers))))
+    sys.stdout.write(json.dumps(campaign(Path(path), how, *map(int, numbers))))

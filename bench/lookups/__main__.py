@@ -1,6 +1,6 @@
 """CPU time of gets, missed gets and inserts of random keys, with the rows in LMDB.
 
-`python -m bench.storage.lookups` compares a store's plain and verified transactions. With a RELEASE
+`python -m bench.lookups` compares a store's plain and verified transactions. With a RELEASE
 (a commit, or the Python of another environment) it compares whole nodes instead.
 """
 
@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from random import Random
-from statistics import median
+from statistics import fmean
 from tempfile import TemporaryDirectory
 
 import click
@@ -27,7 +27,7 @@ from cluster.state.store import verified_reads, verified_writes
 from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.messages.core import Body, KvGet, KvPut
 
-_ROWS, _OPERATIONS, _ROUNDS = 50_000, 15_000, 5
+_ROWS, _OPERATIONS, _ROUNDS = 40_000, 2_000, 25
 _VALUE = bytes(128)
 _Run = Callable[[str, list[bytes]], float]
 """Does one kind of operation with these keys, and returns the CPU seconds."""
@@ -98,12 +98,8 @@ def main(release: str | None) -> None:
                 [run(kind, keys) * 1e6 / _OPERATIONS for run in runs]
                 for keys in map(draw, [_OPERATIONS] * _ROUNDS)
             ]
-            before, after = map(median, zip(*rounds, strict=True))
-            more = sorted(new / old - 1 for old, new in rounds)
-            click.echo(
-                f"{kind:<11} {before:6.2f} us -> {after:6.2f} us, {median(more):+.0%}"
-                f" ({more[0]:+.0%} to {more[-1]:+.0%})"
-            )
+            before, after = map(fmean, zip(*rounds, strict=True))
+            click.echo(f"{kind:<11} {before:6.2f} us -> {after:6.2f} us, {after / before - 1:+.0%}")
 
 
 if __name__ == "__main__":
