@@ -48,6 +48,7 @@ from cluster.raft.types import InvariantBrokenError
 from cluster.routing import draining
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.damage import RepairAdvice
+from cluster.upkeep.degrading import Degrading
 from cluster.upkeep.scrubbing import Scrubbing
 from cluster.util.addresses import Address
 from cluster.util.clock import Clock, SystemClock
@@ -229,6 +230,7 @@ class NodeCore:
         for partition in self._parts.groups.values():
             partition.stop()
         self._parts.compaction.stop()
+        self._data.checker.close()
         self._parts.checkpointing.stop()
         self._parts.repairs.stop()
         self._parts.comparisons.stop()
@@ -355,10 +357,8 @@ class NodeCore:
             clock=self._clock,
             is_new=data.is_new,
         )
-        self._scrubbing = Scrubbing(
-            self.partitions, self._clock, SystemRandom(), handler.reports.has_running_replica
-        )
         self._reports = handler.reports
+        self._watch_for_damage(topology)
         self._duties = Duties(self._parts, topology, handler.reports, self._api)
         self._in_flight = InFlight(self._parts.dispatcher)
         self._gateway = self._new_gateway(topology, handler)
@@ -480,12 +480,42 @@ class NodeCore:
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.
                 self.router.secrets.wrap_retired()
         if not self._parts.lull.spares_tick and not self._failed:
+            self._degrading.tick()
             self._advice.tell_broken(self._parts.groups, self._parts.repairs.has_peers)
         self._scrubbing.tick()
         self._chronicle.tick()
         self._addresses.tick()
         self._identity.tick()
         self._send_report()
+
+    def _watch_for_damage(self, topology: "Topology") -> None:
+        parts, reports, own = self._parts, self._reports, self._data.config.node_id
+
+        def works(node: int, number: int) -> bool:
+            if number in parts.partitions:
+                return reports.has_running_replica(node, number)
+            report = reports.of(node)  # The control partition has no row in it.
+            return report is None or not report.vitals.control_stopped
+
+        def other_voters(number: int) -> list[int]:
+            return [
+                each.node for each in topology.configurations[number].voters if each.node != own
+            ]
+
+        self._scrubbing = Scrubbing(
+            parts.groups, self._clock, SystemRandom(), works, parts.compaction.check_snapshot
+        )
+        self._degrading = Degrading(
+            parts.groups,
+            parts.compaction,
+            parts,
+            wal=self._data.wal,
+            reports=reports,
+            clock=self._clock,
+            voters=other_voters,
+            reopen=self._data.reopen_degraded,
+            request_turn=parts.request_turn,
+        )
 
     def _send_report(self) -> None:
         """Tells the other nodes about this one, for their status and findings."""

@@ -40,9 +40,11 @@ from cluster.errors import DataDamagedError, LogLostError, StartError
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS, NEWEST
 from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
 from cluster.partition.store_pace import Rest, StorePace
+from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.storage.checkpoint_file import has_checkpoint
+from cluster.storage.copy_check import CopyChecker
 from cluster.storage.crash_file import CrashFile
 from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path, volume_bytes
 from cluster.storage.lmdb_store import LmdbStore
@@ -90,6 +92,7 @@ class NodeData:
         self, config: "NodeConfig", *, boot_id: Callable[[], str | None] = read_boot_id
     ) -> None:
         self._boot_id = boot_id
+        self.checker = CopyChecker()
         self._stores: dict[int, LmdbStore] = {}
         self.replicas: dict[int, Replica] = {}
         self.snapshots: dict[int, DiskSnapshots] = {}
@@ -154,6 +157,7 @@ class NodeData:
 
     def close(self) -> None:
         """Closes everything, and marks the stores as cleanly closed."""
+        self.checker.close()
         for replica in reversed(self.replicas.values()):
             replica.close()
         for store in reversed(self._stores.values()):
@@ -313,12 +317,24 @@ class NodeData:
         self.replicas[number] = self._open_store(number, source)
         self._moved.discard(number)
 
+    def reopen_degraded(self, number: int) -> None:
+        """Opens a damaged state again, as a start does; it must not be in use. Raises OSError,
+        SnapshotDamaged and CorruptState."""
+        if number in self.replicas:
+            self.replicas[number].abandon()
+        self._forget_store(number)
+        replica = self.replicas[number] = self._open_store(number, None)
+        if replica.applied_index < self.wal.group(number).base_index:
+            raise CorruptState("the state is older than the log")
+        replica.is_degraded = True
+        self._stores[number].note_damage(CorruptState())  # For the next start.
+
     def _prepare_state(self, number: int) -> Path | None:
         """Returns the snapshot if it has to be copied."""
         snapshots, folder = self.snapshots[number], state_folder(self._path, number)
         verified = snapshots.latest if snapshots.is_staged else None
         snapshots.unstage()
-        source = self._begin_anew(number) if verified is None else snapshots.path_of(verified)
+        source = snapshots.path_of(verified) if verified else self._begin_anew(number, intact=True)
         if source is None:
             distrust(folder)
         if source is None or not snapshots.is_movable:
@@ -339,11 +355,16 @@ class NodeData:
             snapshot_folder(self._path, number),
             lambda descriptor: self._stores[number].copy_to(descriptor),
             note_level=self.note_level,
+            check_rows=self.checker.check,
         )
 
     def _open_undamaged(self, number: int) -> Replica:
+        was_suspect = is_suspect(state_folder(self._path, number))
         try:
-            return self._open_replica(number)
+            replica = self._open_replica(number)
+            if was_suspect:
+                _find_damage(replica)
+            return replica
         except (CorruptState, SnapshotDamaged) as error:
             if self._is_replaceable(number):
                 logger.error("partition %d cannot start: %s", number, error)
@@ -430,7 +451,7 @@ class NodeData:
         only copy: somebody else may have killed the node."""
         what = "the node died while it opened" if killed_by(folder) else "there was a fault in"
         try:
-            self._begin_anew(number)
+            self._begin_anew(number, intact=True)
         except SnapshotDamaged as missing:
             if self._is_replaceable(number) and take_second_kill(folder):
                 raise CorruptState(f"{folder}: {what} this state, twice") from missing
@@ -445,9 +466,9 @@ class NodeData:
         if store is not None:
             store.discard()
 
-    def _begin_anew(self, number: int) -> Path | None:
+    def _begin_anew(self, number: int, *, intact: bool = False) -> Path | None:
         """What replaces a state that is not trusted: the snapshot, or None if the log has
-        everything.
+        everything. With `intact`, a snapshot that has damaged rows does not count.
 
         Raises SnapshotDamaged if neither has it: then the state may be the only copy.
         """
@@ -456,7 +477,7 @@ class NodeData:
         base_index = self.wal.group(number).base_index
         if latest is not None and latest.last_index >= base_index:
             try:
-                return snapshots.verified_path()
+                return snapshots.verified_path(with_rows=intact or not base_index)
             except SnapshotDamaged:
                 if base_index:
                     raise
@@ -502,6 +523,16 @@ class NodeData:
 
 def _stored_bytes(data_dir: Path) -> int:
     return sum([each.stat().st_size for each in data_dir.glob("state/*/data.mdb")])
+
+
+def _find_damage(replica: Replica) -> None:
+    """Before a write can commit that needs a damaged row."""
+    try:
+        with replica.backing.read() as txn:
+            for _ in checked_rows(txn):
+                continue
+    except CorruptState as damage:
+        replica.damage_at_start = str(damage)
 
 
 def snapshot_folder(data_dir: Path, number: int) -> Path:

@@ -11,7 +11,6 @@ from cluster.partition.transactions import Budget
 from cluster.raft.election_log import ElectionLog
 from cluster.raft.group import RaftGroup
 from cluster.storage.missing_store import MissingStore
-from cluster.upkeep.compaction import DAMAGED
 from cluster.util.byte_budget import Room
 
 if TYPE_CHECKING:
@@ -88,5 +87,7 @@ class PartitionMaker:
         )
         if damage is not None:
             group.members.named_from = 0  # It is stopped, and no new copy.
-            partition.retire(f"{DAMAGED} {damage}")
+            partition.stop_damaged(damage)
+        elif replica.damage_at_start:
+            partition.stop_damaged(replica.damage_at_start)
         return partition

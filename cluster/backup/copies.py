@@ -70,6 +70,8 @@ class Copies:
             raise OSError("the state has outgrown its memory map: restart that node")
         if is_wanted and partition.disk_full:
             raise OSError("the disk is full: free space there")
+        if partition.damage:
+            raise OSError("its state is damaged; `flo doctor` says what helps")
         if is_wanted and self._must_stream(partition):
             self._compaction.retention.note_backup(asked.partition, asked.least)
             latest = self._streamed.take(partition, asked.least)

@@ -288,6 +288,10 @@ class Vitals(NamedTuple):
     """Whether it has no space for the snapshots from which it would rebuild damaged states."""
     compaction_lacks_bytes: int = 0
     """The free space that it lacks to compact a state."""
+    damaged: tuple[int, ...] = ()
+    """Partitions in whose state it has found damage that is not repaired."""
+    degraded: tuple[int, ...] = ()
+    """Those of them that it serves nevertheless, since no intact copy exists."""
     frozen: tuple[int, ...] = ()
     """The frozen ones of the partitions that it leads."""
     differing: tuple[int, ...] = ()
@@ -307,6 +311,8 @@ class Vitals(NamedTuple):
             "missing": list(self.missing),
             "behind": list(self.behind),
             "uncopied": list(self.uncopied),
+            "damaged": list(self.damaged),
+            "degraded": list(self.degraded),
             "distant": list(self.distant),
             "full_maps": list(self.full_maps),
             "frozen": list(self.frozen),
@@ -373,7 +379,8 @@ def vitals_of(document: object) -> Vitals:
     form is passed over."""
     told = _fields(document, Vitals())
     of_nodes = ("missing", "distant", "duplicates")
-    for name in (*of_nodes, "behind", "uncopied", "frozen", "differing", "full_maps"):
+    of_damage = ("damaged", "degraded", "differing")
+    for name in (*of_nodes, *of_damage, "behind", "uncopied", "frozen", "full_maps"):
         told[name] = tuple(each for each in _items(told, name) if type(each) is int)
     told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
     told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))

@@ -2,13 +2,17 @@
 
 from collections.abc import Iterable
 
-from cluster.findings.cluster_view import Partition
+from cluster.findings.cluster_view import Known, Partition
 from cluster.findings.nodes import CLOCKS_DIFFER_MS
 from cluster.findings.rows import RESTORE, Trouble, dropping, listed, span
 from cluster.util.failure import entry_in
 
 AWAITS_COPY = "its state is damaged; it gets a copy from the other replicas"
 """Begins the reason of a replica that has stopped; the damage follows."""
+SALVAGE = (
+    "restore a backup, or stop the nodes and save all readable data with"
+    " `flo restore DIR... --salvage --data-dir NEW`"
+)
 
 
 def awaits_copy(reason: str | None) -> bool:
@@ -95,6 +99,19 @@ def stopped(partition: Partition) -> Iterable[Trouble]:
                 _after_stop(partition.number, each.node, each.broken, left >= partition.majority),
                 (each.node,),
             )
+
+
+def degraded(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"node {each.node} has damaged data in {listed('partition', each.vitals.degraded)} and"
+            " no intact copy: requests that need it fail, and so do backups",
+            f"check the disk of node {each.node}, whose log names the damage; {SALVAGE}",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.degraded
+    ]
 
 
 def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:

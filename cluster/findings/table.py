@@ -47,6 +47,8 @@ from cluster.findings.nodes import (
     unreachable,
 )
 from cluster.findings.partitions import (
+    SALVAGE,
+    degraded,
     learning,
     no_leader,
     not_accepted,
@@ -118,6 +120,13 @@ TABLE: tuple[Row, ...] = (
         "a replica stopped because of damage, or at an entry that it cannot apply",
         _each(stopped),
         "`flo doctor` names the cause, and what helps",
+    ),
+    Row(
+        "data_damaged",
+        "critical",
+        "a partition has damaged rows and no intact copy, and serves only its other rows",
+        degraded,
+        SALVAGE,
     ),
     Row(
         "disk_full",

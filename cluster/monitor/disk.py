@@ -75,6 +75,10 @@ class DiskWatch:
         )
         groups = self._sources.parts.groups
         vitals = vitals._replace(full_maps=tuple(n for n in groups if groups[n].applying.map_full))
+        groups = self._sources.parts.groups
+        damaged = tuple(number for number, each in groups.items() if each.damage)
+        degraded = tuple(number for number in damaged if not groups[number].broken)
+        vitals = vitals._replace(damaged=damaged, degraded=degraded)
         if now < self._next_look:
             return vitals
         self._next_look = now + EVERY_S

@@ -64,6 +64,8 @@ class Partition:
     messages, and its state is not read."""
     broken: str | None = None
     """Why this replica stopped; it then serves no requests and sends nothing."""
+    damage = ""
+    """What is damaged in its state. The replica has then stopped, or is degraded."""
     log_full = False
     log_too_long = False
     """Set by `LogGuard`: the write-ahead log has no space, or exceeds its limit."""
@@ -222,6 +224,8 @@ class Partition:
             with self.replica.view(whole=False) as (txn, _):
                 return read(txn)
         except Exception as error:
+            if self.replica.tolerates(error):
+                return None
             if self.replica.failure is None and not isinstance(error, CorruptState):
                 raise
             self._break(error)
@@ -233,7 +237,8 @@ class Partition:
         try:
             return None if self.broken or self.is_changing else self.replica.digest()
         except Exception as error:
-            self._break_or_raise(error)
+            if not self.replica.tolerates(error):
+                self._break_or_raise(error)
             return None
 
     # --- a turn, in this order ---
@@ -532,6 +537,11 @@ class Partition:
         self._reads.refuse_all()
         self._give_up_all()
 
+    def stop_damaged(self, damage: str) -> None:
+        """Stops this replica for damage that was found outside of it."""
+        self.damage = damage
+        self.retire(f"{CorruptState.__name__}: {damage}")
+
     def stop(self) -> None:
         """Ends what holds files or transactions of the store, since the node stops."""
         self.transfer.close()
@@ -540,6 +550,8 @@ class Partition:
 
     def _break(self, error: BaseException) -> None:
         """Stops this replica after an error; the node and its other partitions go on."""
+        if isinstance(error, CorruptState):
+            self.damage = str(error)
         self.retire(tell_of(self.partition_id, error, self.replica.failure))
 
     def _break_or_raise(self, error: Exception) -> None:

@@ -6,6 +6,8 @@ import logging
 from typing import TYPE_CHECKING
 
 from cluster.levels import LARGE_REDIS
+from cluster.partition.reads import DAMAGED_ROW
+from cluster.partition.screening import Screening
 from cluster.partition.staging import Staging
 from cluster.partition.waiting_commands import tell_refused
 from cluster.raft.types import LogFullError, NotLeaderError
@@ -52,12 +54,19 @@ class Proposing:
         staging = self._commands.staging
         if staging is not None:
             return staging.has_room
+        if self._replica.is_degraded and not self._may_screen:
+            return False
         if self._commands.scripted:
             applying = self._applying
             return applying.disk_full or (self._rounds.may_begin and not applying.has_long_work)
         if self.time_due or self._commands.are_queued:
             return True
         return self._reads.waiting > 0 and self._reads.need_entry
+
+    @property
+    def _may_screen(self) -> bool:
+        applying = self._applying
+        return applying.disk_full or (self._rounds.may_begin and not applying.has_long_work)
 
     def run(self) -> None:
         commands, rounds = self._commands, self._rounds
@@ -77,6 +86,8 @@ class Proposing:
                 return
             rounds.has_lost_work = False
         while commands.are_queued or self._reads.need_entry or self.time_due:
+            if self._replica.is_degraded and not self._may_screen:
+                return
             if not self._propose(commands.next_batch(), self._stamps.now_ms(), False):
                 return
 
@@ -87,6 +98,8 @@ class Proposing:
         try:
             if self._applying.disk_full:
                 raise LogFullError
+            if self._replica.is_degraded and not self._screen(batch, stamp_ms):
+                return False
             payload = encode_entry(stamp_ms, batch.commands)
             if len(payload) > WHOLE_BYTES_MAX and self._replica.level >= LARGE_REDIS:
                 commands.staging = Staging(self._group, batch, payload, stamp_ms)
@@ -108,6 +121,14 @@ class Proposing:
         if reads.need_entry and not is_old:
             reads.wait_for_entry(position.index)
         return True
+
+    def _screen(self, batch: Batch, stamp_ms: int) -> bool:
+        if Screening(self._replica, self._group.config.group_id, stamp_ms).screen(batch):
+            return True
+        self._commands.refused(batch)
+        for waiter in self._reads.take_needing_entry():
+            waiter.on_result(DAMAGED_ROW)
+        return False
 
     def _stage(self, staging: Staging) -> bool:
         """True once all of it is in the log. Other commands wait meanwhile, as a round must not be

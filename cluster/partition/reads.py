@@ -40,6 +40,12 @@ write: this replica must still lead, and its state must include every commit tha
 BUGS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Exceptions that only a bug raises."""
 
+DAMAGED_ROW: Final[Result] = (
+    int(Reason.INTERNAL),
+    b"this request needs stored data that is damaged, and no replica has an intact copy:"
+    b" `flo doctor` says what helps",
+)
+
 _OVERLAY_BUGS: Final = (*BUGS, AssertionError, CorruptState, RuntimeError, StoreFull)
 
 _READS_PER_TURN: Final = 512
@@ -344,6 +350,10 @@ class PartitionReads:
         except BUGS:
             logger.exception("partition %d: query 0x%x failed", self._partition_id, code)
             return (Reason.INTERNAL,)
+        except Exception as error:
+            if not self._replica.tolerates(error):
+                raise
+            return DAMAGED_ROW
 
     def _transact(self, view: View, read: _Read) -> Result:
         if self._group.leads_term != read.term:
@@ -352,7 +362,11 @@ class PartitionReads:
             return MOVING
         try:
             return self._transactions.run(view, read.term, read.args, self._replica.recall)
-        except _OVERLAY_BUGS:
+        except Exception as error:
+            if self._replica.tolerates(error):
+                return DAMAGED_ROW
+            if not isinstance(error, _OVERLAY_BUGS):
+                raise
             # An error in the overlay concerns this transaction only; damage to the state itself
             # will also stop the next read or command.
             logger.exception("partition %d: a call of a transaction failed", self._partition_id)
@@ -389,6 +403,10 @@ class PartitionReads:
                         self._behind_clock.append(read)
                     except IsLongError:
                         self.long.add(LongRead(read.code, read.args, read.waiter, each.by_stamp))
+                    except Exception:  # The replica stops, and refuses the reads that are left.
+                        each.reads = each.reads[number:]
+                        self._confirmed += due[place:]
+                        raise
                     else:
                         self._end(read)
                         self.served += 1

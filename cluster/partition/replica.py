@@ -7,6 +7,8 @@ from contextlib import ExitStack, contextmanager
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NoReturn, cast
 
+import lmdb
+
 from cluster.partition.progress import CountedReads, CountedWrites, Progress
 from cluster.primitives.redis.rounds import Round
 from cluster.primitives.usage.meter import Meter
@@ -144,6 +146,9 @@ class Replica:
         self._machine = machine
         self.notifier: Notifier = cast("Context", machine.context).notifier
         self._usable = True
+        self.damage_at_start = ""
+        self.is_degraded = False
+        """Whether it runs on a damaged state; see `cluster/upkeep/degrading.py`."""
         self.failure: Failure | None = None
         """Set by the first exception that an entry has caused, whatever its type."""
         with store.read() as stored:
@@ -304,6 +309,20 @@ class Replica:
             self.pin()
         self._usable = True
         return results
+
+    def tolerates(self, error: Exception) -> bool:
+        """Whether an error of a read fails only that read: it is damage, of a degraded replica."""
+        store = self._store
+        if not (self.is_degraded and self._usable):
+            return False
+        if not isinstance(error, (CorruptState, lmdb.Error)):
+            return False
+        if isinstance(store, LmdbStore) and isinstance(error.__cause__ or error, lmdb.Error):
+            # After an error of its own, LMDB refuses all reads of the transaction.
+            self._reading.close()
+            store.end_write()
+            self._changes.move_to(self._begin_read())
+        return True
 
     def fail_at(self, index: int, error: Exception) -> NoReturn:
         """Notes that an entry has caused `error`, and raises it."""

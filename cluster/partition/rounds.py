@@ -11,7 +11,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from cluster.partition.reads import BUGS, Waiter
+from cluster.partition.reads import BUGS, DAMAGED_ROW, Waiter
 from cluster.partition.slices import Slices
 from cluster.partition.waiting_commands import Batch, sender_of
 from cluster.state.rests import NO_RESTS
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from cluster.partition.space_admission import SpaceAdmission
     from cluster.partition.waiting_commands import WaitingCommands
     from cluster.raft.group import RaftGroup
-    from cluster.state.commands import Command
+    from cluster.state.commands import Command, Result
     from cluster.state.store import ReadTransaction
     from cluster.util.clock import Clock
 
@@ -54,8 +54,8 @@ class Rounds:
         self._effects: list[Command] = []
         """Of the first requests that wait, which stay in `commands` until the round has ended."""
         self._nbytes = 0
-        self._has_failed = False
-        """The request after those has met a bug."""
+        self._failure: Result = ()
+        """The result of the request after those, if it has met a bug or damage."""
         self._clock = clock
         self._began_at = 0.0
         self._rests = NO_RESTS
@@ -127,7 +127,7 @@ class Rounds:
 
     def _run(self, txn: ReadTransaction) -> None:
         self._effects, self._nbytes = [], 0
-        self._has_failed, commands = False, self.commands
+        self._failure, commands = (), self.commands
         current = self._replica.begin_round(txn, self.stamp_ms, self._slices.rest)
         self._rests = current.rests
         most, self._requests_max = self._requests_max, _REQUESTS_MAX
@@ -138,7 +138,12 @@ class Rounds:
                 self._effects.append(current.run(scripted.command))
             except BUGS:
                 logger.exception("a script failed")
-                self._has_failed = True
+                self._failure = (Reason.INTERNAL,)
+                return
+            except Exception as error:
+                if not self._replica.tolerates(error):
+                    raise
+                self._failure = DAMAGED_ROW
                 return
             self._nbytes = current.nbytes
             has_room = commands.has_room_for(len(self._effects), current.nbytes)
@@ -150,8 +155,8 @@ class Rounds:
         for effects in self._effects:
             commands.move_scripted(batch, effects)
         self._effects, self._rests = [], NO_RESTS
-        if self._has_failed:
-            commands.drop_scripted().on_result((Reason.INTERNAL,))
+        if self._failure:
+            commands.drop_scripted().on_result(self._failure)
         if not self.has_rested:
             commands.fill(batch, self._nbytes)
         return batch

@@ -323,6 +323,8 @@ class SnapshotTransfer:
         )
         self._receiver = SnapshotReceiver(group, snapshots, on_complete)
         self.outgoing: list[Outgoing] = []
+        self.damaged_copies = 0
+        """How many of the received snapshots had damaged rows."""
 
     @property
     def needed_from(self) -> int | None:
@@ -353,6 +355,10 @@ class SnapshotTransfer:
     def wants_snapshot(self) -> bool:
         """See `SnapshotSender.wants_snapshot`."""
         return self._sender.wants_snapshot
+
+    def snapshot_damaged(self) -> None:
+        """Tells the sender that the newest snapshot is unusable."""
+        self._sender.wants_snapshot = True
 
     def snapshot_taken(self) -> None:
         """Tells the sender that there is a new snapshot."""

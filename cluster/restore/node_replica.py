@@ -6,10 +6,9 @@ from pathlib import Path
 
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
-from cluster.primitives.checking import checked_rows
 from cluster.raft.configuration import FOUNDING, ReplicaId, decode_configuration
 from cluster.restore.node_files import NodeFiles
-from cluster.restore.replay import BATCH_BYTES
+from cluster.restore.replay import BATCH_BYTES, check_snapshot
 from cluster.restore.states import States, damage_of
 from cluster.state.errors import CorruptState
 from cluster.storage.checkpoint_file import has_checkpoint
@@ -18,7 +17,7 @@ from cluster.storage.trust import killed_by
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
 from cluster.upkeep.damage import state_folder
-from flo._backup.files import BackupError, DamagedError, verified_blocks
+from flo._backup.files import BackupError, DamagedError, quiet, verified_blocks
 from flo._util.system import read_boot_id
 
 _UNFINISHED = "has not finished its copy"
@@ -80,6 +79,7 @@ class NodeReplica:
             try:
                 for _ in verified_blocks(self._snapshot[2]):
                     continue
+                check_snapshot(self._snapshot[2], quiet)
             except DamagedError as error:
                 lack = str(error)
             else:
@@ -89,9 +89,8 @@ class NodeReplica:
         own = self._trusted_state()
         if own is not None:
             try:
-                replica = states.add(self.number, own)
+                replica = states.add(self.number, own, check=True)
                 if self.base <= replica.applied_index <= self.end:
-                    _check_rows(replica)
                     return replica
                 if replica.applied_index > self.end:
                     lack = too_late
@@ -125,10 +124,3 @@ class NodeReplica:
                 (folder / "data.mdb").open("rb").close()
                 return folder / "data.mdb"
         return None
-
-
-def _check_rows(replica: Replica) -> None:
-    """Raises CorruptState, so that another node's copy is taken."""
-    with replica.backing.read() as txn:
-        for _ in checked_rows(txn):
-            continue

@@ -1,14 +1,24 @@
 """Builds the states of a cut from the snapshots and logs of a backup."""
 
-from collections.abc import Callable, Iterator, Sequence
+import itertools
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from cluster.partition.replica import Replica
 from cluster.restore.states import States, damage_of, plain_errors
 from cluster.state.errors import CorruptState, UnknownCommand
+from cluster.storage.copy_check import check_copy
 from cluster.storage.records import Entry
-from flo._backup.files import Advance, BackupError, DamagedError, quiet, verify
+from flo._backup.files import (
+    Advance,
+    BackupError,
+    DamagedError,
+    MismatchError,
+    quiet,
+    unreadable,
+    verify,
+)
 from flo._backup.manifests import Cut, Part, read_manifest
 from flo._backup.sets import entries_of
 from flo.wire.messages.backup import RECORD_HEAD
@@ -24,7 +34,7 @@ def replayed(
     folder: Path,
     advance: Advance = quiet,
     on_compared: Callable[[Cut], None] = lambda _: None,
-    on_mismatch: Callable[[str], None] | None = None,
+    on_mismatch: Callable[[MismatchError], None] | None = None,
 ) -> Iterator[States]:
     """The states at the last cut of a chain (`flo._backup.sets.chain_to`), kept in `folder`. That
     is empty, or has what a call with the same chain has left since the machine was started.
@@ -34,27 +44,53 @@ def replayed(
     With `on_mismatch`, a state that differs from its digest is only reported.
     """
     first = read_manifest(chain[0])
-    with (
-        plain_errors(folder),
-        States(folder, first.partition_count) as states,
-        _naming_entry(states),
-    ):
-        ends = {part.partition: _load(states, first, part, advance) for part in first.parts}
-        log, compared = _Log(states, ends, advance), None
-        for path in chain:
-            cut = read_manifest(path)
+    with plain_errors(folder), States(folder, first.partition_count) as states:
+        numbers = [part.partition for part in first.parts]
+        for cut in replay(states, map(read_manifest, chain), numbers, advance, on_mismatch):
+            on_compared(cut)
+        with _naming_entry(states):
+            yield states
+
+
+def replay(
+    states: States,
+    cuts: Iterable[Cut],
+    numbers: Collection[int],
+    advance: Advance,
+    on_mismatch: Callable[[MismatchError], None] | None = None,
+    *,
+    checked: Container[Path] = (),
+) -> list[Cut]:
+    """Adds some partitions to `states`; returns the cuts that have all digests. The rows of the
+    `checked` snapshots are known to be intact."""
+    rest = iter(cuts)
+    first, compared = next(rest), list[Cut]()
+    with _naming_entry(states):
+        parts = [part for part in first.parts if part.partition in numbers]
+        ends = {part.partition: _load(states, first, part, advance, checked) for part in parts}
+        log = _Log(states, ends, advance)
+        for cut in itertools.chain([first], rest):
             log.apply(cut)
-            if any(part.digest for part in cut.parts):
-                for mismatch in _mismatches(states, first, compared, cut):
-                    if on_mismatch is None:
-                        raise mismatch
-                    on_mismatch(str(mismatch))
+            last = compared[-1] if compared else None
+            for mismatch in _mismatches(states, first, last, cut, ends):
+                if on_mismatch is None:
+                    raise mismatch
+                on_mismatch(mismatch)
             if all(part.digest for part in cut.parts):
-                on_compared(cut)
-                compared = cut
+                compared.append(cut)
             states.at_ms = cut.at_ms
         states.store()
-        yield states
+    return compared
+
+
+def check_snapshot(path: Path, advance: Advance) -> None:
+    """Checks its pages and rows. Raises DamagedError."""
+    try:
+        check_copy(path, lambda: advance(0))
+    except FileNotFoundError as error:
+        raise unreadable(path, error) from error
+    except CorruptState as damage:
+        raise DamagedError(path, f"is a copy of a damaged state: {damage_of(damage)}") from damage
 
 
 def apply_all(replica: Replica, entries: list[Entry]) -> None:
@@ -63,7 +99,7 @@ def apply_all(replica: Replica, entries: list[Entry]) -> None:
         entries = entries[len(replica.apply(entries, entries[-1].index)) :]
 
 
-def _load(states: States, cut: Cut, part: Part, advance: Advance) -> int:
+def _load(states: States, cut: Cut, part: Part, advance: Advance, checked: Container[Path]) -> int:
     """Returns the last entry of the snapshot."""
     assert part.snapshot is not None, "the first cut of a set has snapshots"
     path = cut.path.with_name(part.snapshot.file)
@@ -73,6 +109,8 @@ def _load(states: States, cut: Cut, part: Part, advance: Advance) -> int:
             advance(part.snapshot.size)
             return part.snapshot.entry
         verify(path, part.snapshot.size, advance)
+        if path not in checked:
+            check_snapshot(path, advance)
         applied = states.add(part.partition, path).applied_index
     if applied != part.snapshot.entry:
         raise DamagedError(path, f"ends with entry {applied}, not {part.snapshot.entry}")
@@ -91,19 +129,20 @@ class _Log:
         self._resumed = {
             number: replica.applied_index
             for number, replica in states.replicas.items()
-            if replica.applied_index > ends[number]
+            if number in ends and replica.applied_index > ends[number]
         }
 
     def apply(self, cut: Cut) -> None:
-        if all(self._resumed.get(part.partition, -1) >= part.entry for part in cut.parts):
-            self._ends |= {part.partition: part.entry for part in cut.parts}
+        parts = [part for part in cut.parts if part.partition in self._ends]
+        if all(self._resumed.get(part.partition, -1) >= part.entry for part in parts):
+            self._ends |= {part.partition: part.entry for part in parts}
             self._advance(cut.log_bytes)
             return
         path = cut.path.with_name(cut.log)
         verify(path, cut.log_bytes)
         with _blaming(path):
             self._apply_file(cut)
-        for part in cut.parts:
+        for part in parts:
             if self._ends.get(part.partition) != part.entry:
                 raise DamagedError(
                     path, f"ends before its restore point in partition {part.partition}"
@@ -113,7 +152,7 @@ class _Log:
         batch: list[Entry] = []
         size = 0
         before = None
-        for part, term, data in entries_of(cut):
+        for part, term, data in entries_of(cut, self._ends):
             if batch and part is not before:
                 return  # The partition before lacks entries, which the caller tells.
             replica, before = self._states.replicas[part.partition], part
@@ -132,10 +171,12 @@ class _Log:
 
 
 def _mismatches(
-    states: States, first: Cut, compared: Cut | None, cut: Cut
-) -> Iterator[DamagedError]:
+    states: States, first: Cut, compared: Cut | None, cut: Cut, numbers: Container[int]
+) -> Iterator[MismatchError]:
     for part, base in zip(cut.parts, first.parts, strict=True):
         assert base.snapshot is not None
+        if part.partition not in numbers:
+            continue
         replica = states.replicas[part.partition]
         # A state that is further was compared before the interruption.
         if not part.digest or replica.applied_index > part.entry:
@@ -145,8 +186,9 @@ def _mismatches(
             is_equal = replica.digest() == part.digest
         if not is_equal:
             begin = snapshot.name if compared is None else f"restore point {compared.path.name}"
-            yield DamagedError(
+            yield MismatchError(
                 cut.path,
+                part.partition,
                 f"has another digest of partition {part.partition} than the restored state: the"
                 f" damage is between {begin} and {cut.log}, or was in the leader's state;"
                 " `flo restore --allow-mismatch` takes the files as they are",

@@ -165,7 +165,7 @@ def _check(request: Request) -> bool:
 class _Backup:
     def __init__(self, request: Request, _stack: ExitStack, warn: Callable[[str], None]) -> None:
         self._warn, self._partitions = warn, request.partitions
-        self._on_mismatch = warn if request.allow_mismatch else None
+        self._on_mismatch = (lambda error: warn(str(error))) if request.allow_mismatch else None
         self._chain = chain_to(choose(request.sources[0], request.at_ms))
         self.again = f" with --at '{moment(time_of(self._chain[-1])).partition(' (')[0]}'"
         """Under `flo backup follow`, or for '2h ago', the same command would take a later cut."""

@@ -12,6 +12,7 @@ from cluster.control.topology import CONTROL
 from cluster.gate.grants import KeyTable
 from cluster.levels import encode_level, release_of
 from cluster.partition.replica import Replica
+from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, MapFull, StoreFull, UnknownCommand
 from cluster.state.store import WriteTransaction
@@ -55,11 +56,15 @@ class States:
         """Other processes can read it with `read_copy`, after `store` and until the next change."""
         return self.stores[number].path / "data.mdb"
 
-    def add(self, number: int, snapshot: Path | None = None) -> Replica:
+    def add(self, number: int, snapshot: Path | None = None, *, check: bool = False) -> Replica:
         """A copy of a snapshot; without one, what the folder has, or an empty state. Raises
         OSError, CorruptState, and UnknownCommand for a later level."""
         self.drop(number)
         self.stores[number] = self.open_store(number, self.folder_of(number), snapshot)
+        if check:
+            with self.stores[number].read() as txn:
+                for _ in checked_rows(txn):
+                    continue
         return self.load(number)
 
     def resume(self, number: int) -> Replica | None:

@@ -332,6 +332,14 @@ class Overlay(WriteTransaction):
                 txn.put_all(table, zip(some, changes.values_of(some), strict=True))
                 rests.step(len(some))
 
+    def changed_keys(self) -> list[tuple[Table, bytes]]:
+        self.write_late()
+        found: list[tuple[Table, bytes]] = []
+        for number, changes in enumerate(self._tables):
+            if changes is not None:
+                found += [(_TABLES[number], key) for key in [*changes.old, *changes.new]]
+        return found
+
     def release(self, rests: Rests) -> None:
         """Frees many changes step by step; `begin_anew` must follow."""
         for changes in self._tables:

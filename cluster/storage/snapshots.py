@@ -4,9 +4,9 @@ A snapshot is one file, an LMDB environment without free pages, with this name:
 
     <index>-<term>-<digest>.snapshot
 
-It is written under another name, synced, and renamed, and then the directory is synced. So a file
-with such a name is complete. There is at most one. It is sent to backups and to replicas that are
-far behind, and rebuilds a damaged state.
+It is written under another name, checked row by row, synced, and renamed, and then the directory is
+synced. So a file with such a name is complete. There is at most one. It is sent to backups and to
+replicas that are far behind, and rebuilds a damaged state.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from cluster.state.errors import CorruptState
 from cluster.state.machine import read_applied_index, read_level
+from cluster.storage.copy_check import check_copy
 from cluster.storage.files import NO_SPACE, sync_path
 from cluster.storage.freeing import close_file, delete_file
 from cluster.storage.lmdb_store import read_copy
@@ -43,7 +44,7 @@ class SnapshotInfo(NamedTuple):
 
 
 class SnapshotDamaged(Exception):
-    """A snapshot does not match its digest; the message names the file."""
+    """A snapshot does not match its digest, or has damaged rows; the message names the file."""
 
 
 class Copy(Protocol):
@@ -90,7 +91,8 @@ class Incoming(Protocol):
     def publish(self) -> None:
         """Makes the complete file the newest snapshot, synced. Blocks.
 
-        Raises SnapshotDamaged or OSError; the file is unusable then.
+        Raises SnapshotDamaged, OSError, or CorruptState if the sender's state was damaged; the file
+        is unusable then.
         """
         ...
 
@@ -111,7 +113,12 @@ class Snapshots(Protocol):
         ...
 
     def take(self) -> Copy:
-        """Copies the state, which may be in use. Blocks; callable in any thread. Raises OSError."""
+        """Copies the state, which may be in use. Blocks; callable in any thread. Raises OSError,
+        and CorruptState."""
+        ...
+
+    def check(self) -> None:
+        """Checks the newest snapshot. Blocks. Raises OSError and SnapshotDamaged."""
         ...
 
     def open(self) -> Source:
@@ -156,7 +163,11 @@ class DiskSnapshots:
         folder: Path,
         copy_state: Callable[[int], None],
         note_level: Callable[[int], None] = ignore_level,
+        check_rows: Callable[[Path], None] = check_copy,
     ) -> None:
+        self.check_rows = check_rows
+        self._checked: SnapshotInfo | None = None
+        """Its rows are intact as long as its digest matches."""
         self.folder = folder
         self.note_level = note_level
         self.is_kept = True
@@ -178,6 +189,7 @@ class DiskSnapshots:
         try:
             with path.open("wb") as file:
                 self._copy_state(file.fileno())
+            self.check_rows(path)
             with read_copy(path) as txn:
                 applied_index = read_applied_index(txn)
         except OSError as error:
@@ -208,7 +220,7 @@ class DiskSnapshots:
         return FileIncoming(self, self.folder / f"incoming{_UNFINISHED}", info)
 
     def stage(self) -> None:
-        source = self.verified_path()
+        source = self.verified_path(with_rows=True)
         try:
             if not self.is_movable:
                 copyfile(source, self.staged_path)
@@ -230,23 +242,37 @@ class DiskSnapshots:
     def path_of(self, info: SnapshotInfo) -> Path:
         return self.folder / f"{info.last_index}-{info.last_term}-{info.digest.hex()}.snapshot"
 
-    def verified_path(self) -> Path:
-        """Path of the newest snapshot, after comparing its digest. Raises SnapshotDamaged."""
-        assert self.latest is not None, "there is no snapshot"
-        path = self.path_of(self.latest)
-        if _digest(path) != self.latest.digest:
+    def check(self) -> None:
+        if self.latest is not None:
+            self.verified_path(with_rows=True)
+
+    def verified_path(self, *, with_rows: bool = False) -> Path:
+        """Path of the newest snapshot, after comparing its digest. An earlier release may have
+        written it with damaged rows. Raises SnapshotDamaged."""
+        latest = self.latest
+        assert latest is not None, "there is no snapshot"
+        path = self.path_of(latest)
+        if not path.exists():
+            raise SnapshotDamaged(f"{path} is missing")
+        if _digest(path) != latest.digest:
             raise SnapshotDamaged(
                 f"{path} does not match the digest in its name: it was damaged on the disk, and the"
                 " log no longer holds what it stood for"
             )
+        if with_rows and latest != self._checked:
+            try:
+                self.check_rows(path)
+            except CorruptState as damage:
+                raise SnapshotDamaged(f"{path} is a copy of a damaged state: {damage}") from damage
+            self._checked = latest
         return path
 
     def adopt(self, path: Path, info: SnapshotInfo) -> None:
-        """Renames a synced file to make it the newest snapshot, and deletes older ones."""
+        """Renames a checked, synced file to make it the newest snapshot, and deletes older ones."""
         self.unstage()
         path.rename(self.path_of(info))
         sync_path(self.folder)
-        self.latest = info
+        self.latest = self._checked = info
         for other in self.folder.glob("*.snapshot"):
             if other != self.path_of(info):
                 other.unlink()
@@ -311,6 +337,7 @@ class FileIncoming:
         try:
             if _digest(self.path) != self.info.digest:
                 raise SnapshotDamaged("a received snapshot does not match its digest")
+            self._snapshots.check_rows(self.path)
             with read_copy(self.path) as txn:
                 applied_index = read_applied_index(txn)
                 level, _ = read_level(txn)

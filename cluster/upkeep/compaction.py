@@ -140,6 +140,8 @@ class Compaction:
         which their log is durable."""
         self._damaged: dict[int, str] = {}
         """Why partitions stopped that were rebuilt since the start, or are being rebuilt."""
+        self._not_rebuilt: dict[int, Partition] = {}
+        """Stopped replicas that no intact snapshot and log can rebuild."""
         self._received: list[tuple[int, Incoming]] = []
         self._wanted: dict[int, int] = {}
         """By partition, an entry that a backup wants the snapshot to have."""
@@ -179,7 +181,7 @@ class Compaction:
 
     def want_snapshot(self, partition: int, index: int) -> bool:
         """Asks for a snapshot with this applied entry; false if a job has just failed there."""
-        may_work = self._may_work_on(partition)
+        may_work = self._may_copy(partition)
         may_work = may_work and self.disk_limits.fits_snapshot(self._partitions[partition])
         if may_work:
             self._wanted[partition] = index
@@ -189,10 +191,32 @@ class Compaction:
     def stage(self, partition: int) -> bool:
         """Has the newest snapshot copied for `reinstall`, unless another job is running; false if a
         job has just failed there."""
-        may_work = self._may_work_on(partition)
-        if may_work and not self._busy and not self._stopped:
-            self._run(self._partitions[partition].snapshots.stage, lambda _: None, partition)
+        may_work = self._may_copy(partition)
+        if may_work:
+            self._read_snapshot(partition, self._partitions[partition].snapshots.stage)
         return may_work
+
+    def check_snapshot(self, partition: int) -> bool:
+        """Has the newest snapshot checked; false while another job is running."""
+        return self._read_snapshot(partition, self._partitions[partition].snapshots.check)
+
+    def _read_snapshot(self, number: int, job: Callable[[], None]) -> bool:
+        """Starts a job, unless one is running. A snapshot that it finds damaged is replaced."""
+        transfer = self._partitions[number].transfer
+
+        def failed(error: Exception) -> None:
+            if isinstance(error, SnapshotDamaged):
+                transfer.snapshot_damaged()
+
+        is_free = not self._busy and not self._stopped
+        if is_free:
+            self._run(job, lambda _: None, number, failed)
+        return is_free
+
+    def cannot_rebuild(self, partition: int) -> bool:
+        """Whether a replica has stopped for damage, and this node has no intact copy of it."""
+        is_known = self._not_rebuilt.get(partition) is self._partitions[partition]
+        return is_known and partition not in self._installing
 
     def reinstall(self, partition: int) -> None:
         """Replaces a state by its own newest snapshot. No snapshot may be arriving for it, and no
@@ -223,6 +247,7 @@ class Compaction:
         self._installing.pop(partition, None)
         self._wanted.pop(partition, None)
         self._damaged.pop(partition, None)
+        self._not_rebuilt.pop(partition, None)
         self._not_before.pop(partition, None)
 
     def _go_on(self) -> None:
@@ -288,7 +313,7 @@ class Compaction:
             held = latest.last_index if latest is not None else 0
             is_needed = partition.snapshots.is_kept or bool(partition.group.needing_snapshot)
             missing = is_needed and held < self._wal.group(number).base_index
-            is_due = (missing or partition.transfer.wants_snapshot) and self._may_work_on(number)
+            is_due = (missing or partition.transfer.wants_snapshot) and self._may_copy(number)
             if is_due and self.disk_limits.fits_snapshot(partition):
                 self._take(number, partition)
                 return True
@@ -299,7 +324,7 @@ class Compaction:
             number, index = self._wanted.popitem()
             partition = self._partitions[number]
             latest = partition.snapshots.latest
-            if (latest is None or latest.last_index < index) and self._may_work_on(number):
+            if (latest is None or latest.last_index < index) and self._may_copy(number):
                 partition.store()
                 # On a full disk the copy would lack the entry.
                 if partition.replica.stored_index >= index:
@@ -341,6 +366,7 @@ class Compaction:
         )
         held = 0 if latest is None else latest.last_index
         checkpoint, is_kept = self._checkpointing.index_of(number), partition.snapshots.is_kept
+        is_kept = is_kept and not partition.damage  # A degraded replica takes no snapshot.
         # As far as it goes: under fast writes, `index` could stay ahead of every snapshot.
         covered = min(index, replica.stored_index, checkpoint or held, held if is_kept else index)
         if covered > log.base_index:
@@ -377,7 +403,7 @@ class Compaction:
 
         def failed(error: Exception) -> None:
             if isinstance(error, CorruptState) and not partition.broken:
-                partition.retire(f"{DAMAGED} {error}")
+                partition.stop_damaged(str(error))
 
         # A copy only has what is stored, not the changes in memory.
         partition.store()
@@ -388,6 +414,9 @@ class Compaction:
     def _may_work_on(self, number: int) -> bool:
         due = self._clock.monotonic() >= self._not_before.get(number, 0.0)
         return due and self._partitions[number].broken is None
+
+    def _may_copy(self, number: int) -> bool:
+        return self._may_work_on(number) and not self._partitions[number].damage
 
     # --- installing ---
 
@@ -404,7 +433,15 @@ class Compaction:
         def published(_: None) -> None:
             self._begin_install(number, incoming.info)
 
-        self._run(incoming.publish, published, number, partition.transfer.failed)
+        def failed(error: Exception) -> None:
+            partition.transfer.failed(error)
+            partition.transfer.damaged_copies += isinstance(error, CorruptState)
+            # A leader of an earlier release copies its damage again and again.
+            is_hopeless = partition.transfer.damaged_copies > 1 and not partition.broken
+            if is_hopeless and self._host.is_replaceable(number):
+                partition.retire(f"{AWAITS_COPY}. The leader sends damaged snapshots: {error}")
+
+        self._run(incoming.publish, published, number, failed)
 
     def _publish_repair(self, number: int, incoming: Incoming) -> None:
         info, log = incoming.info, self._wal.group(number)
@@ -456,7 +493,8 @@ class Compaction:
         def failed(error: Exception) -> None:
             if self._partitions[number].broken == REBUILDING and not isinstance(error, OSError):
                 del self._installing[number]
-                self._partitions[number].broken = self._damaged[number]
+                self._partitions[number].broken = self._damaged.pop(number)
+                self._not_rebuilt[number] = self._partitions[number]
             elif isinstance(error, CorruptState):
                 del self._installing[number]
                 self._partitions[number].broken = f"{DAMAGED} {error}"
@@ -464,21 +502,27 @@ class Compaction:
         self._run(lambda: self._host.reopen_from_snapshot(number), reopened, number, failed)
 
     def _notice_damage(self) -> None:
-        """Rebuilds a state in which damage was found, once: what is damaged again, or neither in
-        snapshot nor log, is left to a peer's copy or to the operator."""
+        """Rebuilds a state in which damage was found. The same damage again, or what is neither in
+        snapshot nor log, is left to a peer's copy, to `degrading` or to the operator."""
         for number, partition in self._partitions.items():
             why = partition.broken
-            if why is None or number in self._damaged or not why.startswith(DAMAGED):
+            if why is None or not why.startswith(DAMAGED) or self.cannot_rebuild(number):
+                continue
+            is_again = number in self._damaged
+            if is_again and (why == self._damaged[number] or self._host.is_replaceable(number)):
                 continue
             # A snapshot that is not kept is a recent copy, so it may well have the damage.
             snapshots, is_log_whole = partition.snapshots, not self._wal.group(number).base_index
             if is_log_whole if snapshots.latest is None else snapshots.is_kept:
                 logger.warning("partition %d: rebuilding its state from snapshot and log", number)
                 self._rebuild(number, why)
+            else:
+                self._not_rebuilt[number] = partition
 
     def _rebuild(self, number: int, why: str) -> None:
         """`why` is the replica's reason to stay stopped if this fails."""
         self._damaged[number] = why
+        self._not_before.pop(number, None)
         self._partitions[number].broken = REBUILDING
         self._installing[number] = self._wal.lsn
         self._request_turn(number)

@@ -1,5 +1,5 @@
 """Checks the checksums of all stored rows, slowly, so that damage in cold data is repaired while
-the other replicas still have it."""
+the other replicas, or the snapshot and the log, still have it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ _STEP_ROWS: Final = 4096
 
 class Scrubbing:
     """Call `tick` often. Time and order are random, so that replicas do not stop together, and
-    restarts leave no partition out. `works` tells whether a peer's replica is running."""
+    restarts leave no partition out. `works` tells whether a peer's replica is running.
+    `check_snapshot` starts the check of a kept snapshot, or returns false for another try."""
 
     def __init__(
         self,
@@ -34,7 +35,9 @@ class Scrubbing:
         clock: Clock,
         rng: Random,
         works: Callable[[NodeId, int], bool],
+        check_snapshot: Callable[[int], bool] = lambda _: True,
     ) -> None:
+        self._check_snapshot = check_snapshot
         self._partitions = partitions
         self._clock = clock
         self._rng = rng
@@ -58,10 +61,13 @@ class Scrubbing:
 
     def _go_on(self, partition: Partition | None, until: float) -> bool:
         """Whether rows are left. Damage stops the replica, so the others must be there."""
-        if partition is None or partition.snapshots.is_kept:
+        if partition is None or partition.damage:
             return False
         peers = partition.group.members.peers
         if not all(self._works(node, partition.partition_id) for node in peers):
+            return True
+        is_due = partition.snapshots.is_kept and partition.serves and self._after == (0, b"")
+        if is_due and not self._check_snapshot(partition.partition_id):
             return True
         return (
             partition.look_roughly(partial(self._check, partition.replica.backing, until)) is True

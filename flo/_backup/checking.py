@@ -1,11 +1,23 @@
 """Verifies all files of a backup, and goes on after a damaged one."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from flo._backup.files import Advance, DamagedError, verify
 from flo._backup.manifests import Cut, read_manifest
 from flo._backup.sets import check_follows, check_same_cluster
+
+
+class Verifier:
+    """Checks what files contain. That needs the server, so this base class accepts everything; see
+    `cluster/restore/verifying.py`. Its methods block, and raise BackupError and OSError."""
+
+    def check_snapshot(self, path: Path, advance: Advance) -> None:
+        """Checks its rows."""
+
+    def mismatches(self, _cuts: Sequence[Cut], _advance: Advance, /) -> list[int]:
+        """Restores the first cuts of a set. Returns the partitions that differ from a digest."""
+        return []
 
 
 class Checker:

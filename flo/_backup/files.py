@@ -34,6 +34,14 @@ class DamagedError(BackupError):
         self.path = path
 
 
+class MismatchError(DamagedError):
+    """Intact files give another state of a partition than its leader had."""
+
+    def __init__(self, path: Path, partition: int, what: str) -> None:
+        super().__init__(path, what)
+        self.partition = partition
+
+
 def quiet(_count: int) -> None:
     """An `Advance` that shows nothing."""
 
@@ -90,6 +98,23 @@ async def in_thread(work: Callable[..., _T], *arguments: object) -> _T:
         return await asyncio.shield(running)
     finally:
         await asyncio.wait([running])
+
+
+async def cancellable(work: Callable[[Advance], _T], advance: Advance) -> _T:
+    """As `in_thread`, but a cancellation ends the work at its next report of progress."""
+    is_cancelled = False
+
+    def step(_count: int) -> None:
+        if is_cancelled:
+            raise asyncio.CancelledError
+        advance(0)
+
+    running = asyncio.get_running_loop().run_in_executor(None, work, step)
+    try:
+        return await asyncio.shield(running)
+    finally:
+        is_cancelled = True
+        await asyncio.gather(running, return_exceptions=True)
 
 
 class NewFile:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NoReturn
 
-from flo._backup.files import DamagedError, in_thread
+from flo._backup.files import DamagedError
 from flo._backup.logs import GapError
 from flo._backup.manifests import Cut, read_manifest
 from flo._backup.recorder import Base, OutrunError, Recorder
@@ -24,6 +24,9 @@ _SETS_KEPT = 4
 """A set spans at most this share of what is kept, as only whole sets are deleted."""
 _DIGESTS_S, _DIGESTS_FACTOR = 600.0, 100
 """Cuts with digests are so far apart, and take at most a hundredth of the time."""
+_DIGESTS_BYTES_MAX = 32 << 20
+"""A wrong digest would spoil all later cuts, so the set is restored before one is stored. In a
+larger set that would delay the cuts, and only the first has digests."""
 _PART_BYTES = 128
 """In a manifest. They count as log, since a restore and a restart read them all."""
 _PRUNE_S = 60.0
@@ -40,11 +43,13 @@ class _Set:
         self.begun_ms = first.at_ms
         self.cuts = 1
         snapshot_bytes = sum(each.snapshot.size for each in first.parts if each.snapshot)
+        self.nbytes = snapshot_bytes
         self.room_bytes = max(LOG_BYTES_LEAST, snapshot_bytes)
 
     def add(self, cut: Cut) -> None:
         self.last = cut
         self.cuts += 1
+        self.nbytes += cut.log_bytes + _PART_BYTES * len(cut.parts)
         self.room_bytes -= cut.log_bytes + _PART_BYTES * len(cut.parts)
 
     def is_full(self, keep_ms: int) -> bool:
@@ -111,7 +116,7 @@ class Follower:
             cut = await self._renew(renewal) or cut
         if not cut.previous or time.monotonic() >= self._prune_at:
             self._prune_at = time.monotonic() + _PRUNE_S
-            await in_thread(self._target.remove_before, cut.at_ms - self._keep_ms)
+            await self._recorder.remove_before(cut.at_ms - self._keep_ms)
         is_due = self._renewal is None and time.monotonic() >= self._renew_at
         if is_due and self._set is not None and self._set.is_full(self._keep_ms):
             self._renewal = asyncio.create_task(self._recorder.begin())
@@ -152,7 +157,7 @@ class Follower:
 
     async def _extend(self, present: _Set) -> Cut:
         begun = time.monotonic()
-        with_digests = begun >= self._digests_at
+        with_digests = begun >= self._digests_at and present.nbytes <= _DIGESTS_BYTES_MAX
         present.add(await self._recorder.cut(present.last, with_digests=with_digests))
         if with_digests:
             took_s = time.monotonic() - begun
@@ -170,6 +175,7 @@ class Follower:
             return None
         try:
             first, *later = chain_to(newest)
+            self._recorder.check_set([first, *later])
             found = _Set(read_manifest(first))
             for path in later:
                 found.add(read_manifest(path))

@@ -2,17 +2,29 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from statistics import median_high
 from typing import NamedTuple
 
-from flo._backup.files import Advance, BackupError, NewFile, in_thread
+from flo._backup.checking import Checker, Verifier
+from flo._backup.files import Advance, BackupError, DamagedError, NewFile, cancellable, in_thread
 from flo._backup.logs import GapError, copy_log
-from flo._backup.manifests import Cut, Part, Snapshot, stamp_of, time_of, write_manifest
-from flo._backup.snapshots import copy_snapshots
+from flo._backup.manifests import (
+    Cut,
+    Part,
+    Snapshot,
+    read_manifest,
+    stamp_of,
+    time_of,
+    write_manifest,
+)
+from flo._backup.sets import chain_to
+from flo._backup.snapshots import Origins, copy_snapshots
 from flo._backup.source import Source
 from flo._backup.target import Target, check_founding, new_log
 from flo._util.display import now_ms
+from flo.exceptions import UnavailableError
 from flo.wire.messages.backup import Mark
 
 _TRIES = 3
@@ -22,6 +34,10 @@ SKEW_MS = 60_000
 
 class OutrunError(BackupError):
     """The nodes compact their logs faster than the snapshots are copied."""
+
+
+class DivergedError(GapError):
+    """A restore would not give the state that a leader has."""
 
 
 class Base(NamedTuple):
@@ -51,7 +67,12 @@ class Recorder:
         target: Target,
         advance: Advance,
         warn: Callable[[str], None] = lambda _: None,
+        verifier: Verifier | None = None,
     ) -> None:
+        self._verifier = verifier or Verifier()
+        self._origins = Origins(self._verifier, warn)
+        self._damaged: set[Path] = set()
+        """The first manifests of sets that cannot replace older ones."""
         self._source = source
         self._target = target
         self._advance = advance
@@ -71,6 +92,8 @@ class Recorder:
                 return await self.cut(await self.begin(), with_digests=True)
             except GapError as error:
                 gap = error
+        if isinstance(gap, DivergedError):
+            raise UnavailableError(f"{gap}: run `flo cluster verify`")
         raise OutrunError(
             f"{gap} while the snapshots were copied, {_TRIES} times: run the backup closer to the"
             " nodes, or raise their log_bytes_max"
@@ -79,7 +102,9 @@ class Recorder:
     async def begin(self) -> Base:
         self._check_cluster()
         folder = self._target.begin_set()
-        return Base(folder, await copy_snapshots(self._source, folder, self._advance))
+        return Base(
+            folder, await copy_snapshots(self._source, folder, self._advance, self._origins)
+        )
 
     async def cut(self, after: Base | Cut, *, with_digests: bool) -> Cut:
         """Adds a cut to a set. Raises GapError too."""
@@ -99,9 +124,82 @@ class Recorder:
                 log = await in_thread(file.publish, stamp_of(at_ms), ".log")
                 count = source.plan.partition_count
                 cut = Cut(self._cluster_id, count, at_ms, previous, log.name, tuple(parts))
+                if with_digests:
+                    cut = await self._verified(after, cut._replace(path=folder / "manifest"), marks)
                 return write_manifest(folder, cut._replace(directories=self._directories))
         finally:
             digests.cancel()
+
+    async def remove_before(self, at_ms: int) -> int:
+        """See `Target.remove_before`; the set that replaces the others must be restorable."""
+
+        def remove(advance: Advance) -> int:
+            return self._target.remove_before(at_ms, partial(self._is_restorable, advance))
+
+        return await cancellable(remove, self._advance)
+
+    def check_set(self, manifests: list[Path], advance: Advance | None = None) -> None:
+        """Verifies all files, and restores up to the last digest. Blocks."""
+        advance = advance or (lambda _: self._advance(0))
+        for fault in Checker(advance).faults_of(manifests):
+            raise fault
+        compared = (
+            count
+            for count, path in enumerate(manifests, 1)
+            if any(part.digest for part in read_manifest(path).parts)
+        )
+        cuts = [read_manifest(path) for path in manifests[: max(compared, default=1)]]
+        if self._verifier.mismatches(cuts, advance):
+            raise DamagedError(manifests[0].parent, "has a digest that its restored state lacks")
+
+    def _is_restorable(self, advance: Advance, manifests: list[Path]) -> bool:
+        first = manifests[0]
+        if first in self._damaged:
+            return False
+        try:
+            self.check_set(manifests, advance)
+        except BackupError as error:
+            self._damaged.add(first)
+            self._warn(f"{error}; the older backups are kept")
+            return False
+        return True
+
+    async def _verified(self, after: Base | Cut, cut: Cut, marks: tuple[Mark, ...]) -> Cut:
+        """Restores a cut before it gets its manifest. Raises GapError."""
+        try:
+            earlier = [] if isinstance(after, Base) else chain_to(after.path)
+            cuts = [*map(read_manifest, earlier), cut]
+            differing = await cancellable(partial(self._verifier.mismatches, cuts), self._advance)
+        except DamagedError as error:
+            if isinstance(after, Base):
+                raise
+            raise GapError(str(error)) from error
+        leaders = {each.partition: each.node for each in marks}
+        unclear = differing
+        if isinstance(after, Base):
+            unclear = [at for at in differing if not self._blames_leader(after, at, leaders[at])]
+        if unclear:
+            raise DivergedError(
+                f"the copy of partition {unclear[0]} differs from its leader's state"
+            )
+        self._origins.doubted.clear()
+        parts = [
+            each._replace(digest="") if each.partition in differing else each for each in cut.parts
+        ]
+        return cut._replace(parts=tuple(parts))
+
+    def _blames_leader(self, base: Base, number: int, leader: int) -> bool:
+        """True once two followers have differed from it; else the snapshot is given up."""
+        node = self._origins.nodes[number]
+        former = self._origins.doubted.setdefault(number, node)
+        self._warn(
+            f"partition {number} on node {node} differs from its leader, node {leader}: run"
+            " `flo cluster verify`"
+        )
+        if len({node, former, leader}) == 3:
+            return True
+        (base.folder / base.snapshots[number].file).unlink()
+        return False
 
     async def _copy_logs(
         self, after: Base | Cut, marks: tuple[Mark, ...], file: NewFile

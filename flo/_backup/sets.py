@@ -6,7 +6,7 @@ made, also where a wrong clock has given their cuts other times.
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from pathlib import Path
 from typing import BinaryIO
 
@@ -155,13 +155,18 @@ def check_follows(cut: Cut, before: Cut) -> None:
         raise DamagedError(cut.path, f"does not continue {before.path.name}: it is foreign here")
 
 
-def entries_of(cut: Cut) -> Iterator[tuple[Part, int, bytes]]:
-    """Part, term and data of each entry that a cut adds. Raises DamagedError."""
+def entries_of(
+    cut: Cut, numbers: Container[int] | None = None
+) -> Iterator[tuple[Part, int, bytes]]:
+    """Part, term and data of each entry that a cut adds, to these partitions or to all.
+    Raises DamagedError."""
     path = cut.path.with_name(cut.log)
     try:
         with path.open("rb") as file:
             for part in cut.parts:
                 end = file.tell() + part.log_bytes
+                if numbers is not None and part.partition not in numbers:
+                    file.seek(end)
                 while file.tell() < end:
                     yield part, *_read_entry(file, path, end)
     except OSError as error:

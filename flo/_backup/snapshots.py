@@ -1,10 +1,22 @@
 """Copies a snapshot of each partition into the folder of a set."""
 
 import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain
 from pathlib import Path
 
-from flo._backup.files import UNFINISHED, Advance, DamagedError, NewFile, in_thread, verify
+from flo._backup.checking import Verifier
+from flo._backup.files import (
+    UNFINISHED,
+    Advance,
+    DamagedError,
+    NewFile,
+    cancellable,
+    in_thread,
+    verify,
+)
 from flo._backup.manifests import Snapshot
 from flo._backup.source import Source
 from flo.exceptions import FloError, UnauthorizedError, UnavailableError
@@ -15,7 +27,21 @@ _AT_ONCE_MAX, _PARTITIONS_EACH = 4, 32
 _POLL_FIRST_S, _POLL_S = 0.02, 0.2
 
 
-async def copy_snapshots(source: Source, folder: Path, advance: Advance) -> dict[int, Snapshot]:
+@dataclass
+class Origins:
+    """Decides whose snapshots are acceptable."""
+
+    verifier: Verifier
+    warn: Callable[[str], None]
+    nodes: dict[int, int] = field(default_factory=dict)
+    """By partition, the node that gave the last one."""
+    doubted: dict[int, int] = field(default_factory=dict)
+    """By partition, a node whose state differed from the leader's; it is asked last."""
+
+
+async def copy_snapshots(
+    source: Source, folder: Path, advance: Advance, origins: Origins
+) -> dict[int, Snapshot]:
     """Goes on with what an interrupted run has left, where a node still has that snapshot. Raises
     FloError and OSError."""
     found: dict[int, Snapshot] = {}
@@ -24,7 +50,7 @@ async def copy_snapshots(source: Source, folder: Path, advance: Advance) -> dict
 
     async def copy_some() -> None:
         for number in waiting:
-            found[number] = await _copy(source, number, folder, advance)
+            found[number] = await _copy(source, number, folder, advance, origins)
 
     # With many partitions, most of the time goes into waiting for the nodes' small snapshots.
     count = min(_AT_ONCE_MAX, 1 + len(numbers) // _PARTITIONS_EACH)
@@ -39,18 +65,32 @@ async def copy_snapshots(source: Source, folder: Path, advance: Advance) -> dict
     return found
 
 
-async def _copy(source: Source, partition: int, folder: Path, advance: Advance) -> Snapshot:
+async def _copy(
+    source: Source, partition: int, folder: Path, advance: Advance, origins: Origins
+) -> Snapshot:
     failure: FloError = UnavailableError(f"no replica of partition {partition} can be reached")
     begun = await _find_begun(source, partition, folder)
-    for node, offered in chain(begun, ((node, None) for node in source.in_turn(partition))):
+    others = source.in_turn(partition, last=origins.doubted.get(partition, 0))
+    for node, offered in chain(begun, ((node, None) for node in others)):
         try:
             newest = offered or await _take(source, node, partition, advance)
             request = SnapshotRead(node, partition, newest.digest, 0)
-            return await _download(source, request, newest, folder, advance)
+            snapshot = await _download(source, request, newest, folder, advance)
+            check = partial(origins.verifier.check_snapshot, folder / snapshot.file)
+            await cancellable(check, advance)
+        except DamagedError as damage:
+            damage.path.unlink(missing_ok=True)
+            origins.warn(f"node {node} has sent a snapshot that is not used: {damage}")
+            failure = UnavailableError(
+                f"no replica of partition {partition} has sent an intact snapshot: run `flo doctor`"
+            )
         except FloError as error:
             failure = error
             if isinstance(error, UnauthorizedError):
                 break
+        else:
+            origins.nodes[partition] = node
+            return snapshot
     raise failure
 
 

@@ -111,10 +111,11 @@ class Source:
 
         return sorted(nodes, key=rank)
 
-    def in_turn(self, partition: int) -> Iterator[int]:
+    def in_turn(self, partition: int, last: int = 0) -> Iterator[int]:
         """Like `replicas`, with those to which the partition turns out to have moved meanwhile."""
         tried: list[int] = []
         while left := [node for node in self.replicas(partition) if node not in tried]:
+            left.sort(key=lambda node: node == last)
             tried.append(left[0])
             yield left[0]
 

@@ -2,7 +2,7 @@
 
 import os
 import shutil
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -56,6 +56,14 @@ def _drop_unfinished_cut(folder: Path) -> None:
     if (folder / NEXT_MANIFEST).exists():
         for name in (*logs_without_cut(names_in(folder)), _NEXT_LOG, NEXT_MANIFEST):
             (folder / name).unlink(missing_ok=True)
+
+
+def _has_its_files(manifests: list[Path]) -> bool:
+    try:
+        chain_to(manifests[0])
+    except DamagedError:
+        return False
+    return True
 
 
 class Target:
@@ -117,16 +125,16 @@ class Target:
         make_folder(folder)
         return folder
 
-    def remove_before(self, at_ms: int) -> int:
-        """Deletes the sets that no restore to this time or later needs; returns their number."""
+    def remove_before(
+        self, at_ms: int, is_restorable: Callable[[list[Path]], bool] = _has_its_files
+    ) -> int:
+        """Deletes the sets that no restore to this time or later needs; returns their number.
+        `is_restorable` first gets the manifests of the set that replaces them."""
         sets = self._finished()
         begun = [each for each in sets if time_of(each[0]) <= at_ms]
         old = [each for each in begun[:-1] if each[-1].name < begun[-1][0].name]
-        if old:
-            try:
-                chain_to(begun[-1][0])
-            except DamagedError:
-                return 0  # The set that shall replace them has lost a file.
+        if old and not is_restorable(begun[-1]):
+            return 0
         for manifests in old:
             # Readers see a whole set or none, whatever interrupts this.
             folder = manifests[0].parent

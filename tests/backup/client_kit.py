@@ -15,6 +15,7 @@ from cluster.config.node import Limits
 from cluster.control.topology import CONTROL
 from cluster.primitives.kv.commands import kv_get
 from cluster.restore.replay import replayed
+from cluster.restore.verifying import RestoringVerifier
 from cluster.storage.wal_config import WalConfig
 from flo import FloClient
 from flo._backup.addresses import Addresses
@@ -191,7 +192,8 @@ async def following(cluster, directory, *, keep_ms=DAY_MS, **options):
         source = Source(client._open_caller(), parse_endpoints(cluster.address()), TIMEOUT_MS)
         await source.refresh()
         with Target(directory) as target:
-            recorder = Recorder(source, target, lambda _: None, warnings.append)
+            verifier = RestoringVerifier(directory / ".verify.part", warnings.append)
+            recorder = Recorder(source, target, lambda _: None, warnings.append, verifier)
             told = {"on_cut": cuts.append, "warn": warnings.append}
             follower = Follower(source, target, recorder, every_ms=20, keep_ms=keep_ms, **told)
             follower.cuts, follower.warnings = cuts, warnings

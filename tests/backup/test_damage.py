@@ -216,8 +216,7 @@ def test_replay_finds_a_flipped_bit_in_a_snapshot(backups):
     path = _file(backups, "snapshot")
     data = path.read_bytes()
     path = _forge(path, _flipped(data, data.index(IN_SNAPSHOT)))
-    assert checked(backups)
-    assert all(path.name in each for each in _refusals(backups, replay=True))
+    assert all(path.name in each for each in _refusals(backups))
 
 
 def test_replay_finds_a_flipped_bit_in_a_log(backups):
@@ -229,8 +228,7 @@ def test_replay_finds_a_flipped_bit_in_a_log(backups):
     head = RECORD_HEAD.pack(term, length, crc32(entry))
     for content in (flipped, flipped[:at] + head + flipped[at + len(head) :]):
         path = _forge(path, content)
-        assert checked(backups)
-        assert all(path.name in each for each in _refusals(backups, replay=True))
+        assert all(path.name in each for each in _refusals(backups))
 
 
 def _record_with(data, value):
@@ -254,7 +252,9 @@ def test_no_flipped_bit_of_an_entry_ends_in_a_traceback(backups):
         assert ran.exit_code == 0 or path.name in ran.stderr, place
 
 
-async def test_replay_finds_a_follower_whose_state_differs_from_its_leaders(tmp_path):
+async def test_replay_finds_a_follower_whose_state_differs_from_its_leaders(tmp_path, monkeypatch):
+    # Earlier releases stored a cut without restoring it.
+    monkeypatch.setattr("flo.cli.backup.commands.has_server", lambda: False)
     async with cluster_of(tmp_path, 3, partition_count=1) as cluster:
         await cluster.put({"early": IN_SNAPSHOT})
         replicas = [core.partitions[0].replica for core in cluster.running.values()]
@@ -273,8 +273,7 @@ async def test_replay_finds_a_follower_whose_state_differs_from_its_leaders(tmp_
 
         with tapped(once(lambda asked: isinstance(asked, CutMake) and asked.with_digests, diverge)):
             await cluster.create(tmp_path / "backups")
-    assert checked(tmp_path / "backups")
-    for said in _refusals(tmp_path / "backups", replay=True):
+    for said in _refusals(tmp_path / "backups"):
         assert "another digest of partition 0" in said
         assert _file_name(tmp_path / "backups") in said
     ran = flo(

@@ -49,6 +49,9 @@ class MemorySnapshots:
         self.use_disk()
         self.is_staged = True
 
+    def check(self) -> None:
+        """Memory is never damaged."""
+
     def unstage(self) -> None:
         self.is_staged = False
 

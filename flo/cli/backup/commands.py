@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from flo._backup.checking import Verifier
 from flo._backup.following import Follower
 from flo._backup.manifests import Cut
 from flo._backup.recorder import Recorder
@@ -15,7 +16,7 @@ from flo._rpc.endpoints import parse_endpoints
 from flo._util.display import escaped, moment, size
 from flo._util.system import on_stop_signals
 from flo.cli.backup.reading import check, list_sets
-from flo.cli.backup.shared import DIRECTORY, Meter, failures, warn
+from flo.cli.backup.shared import DIRECTORY, Meter, failures, has_server, warn
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.groups import Group
@@ -65,8 +66,8 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
     """Add a complete backup to DIR.
 
     The cluster stays in use; writes are held back twice, for 150 ms plus two round trips at most.
-    After an interruption,
-    the same command resumes the backup.
+    The backup is restored on trial before it counts, which needs space in DIR for a partition.
+    After an interruption, the same command resumes the backup.
 
     \b
     JSON: {"manifest", "at_ms", "bytes", "deleted_sets"}
@@ -77,11 +78,11 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
 
     async def work(client: FloClient) -> int:
         source = await _source_of(client, settings)
-        with failures(settings, directory), Target(directory) as target:
-            with Meter("copied") as meter:
-                teller = _Teller(settings, meter)
-                cut = await Recorder(source, target, meter.advance, teller.warn).create()
-            deleted = 0 if keep is None else target.remove_before(cut.at_ms - keep)
+        with failures(settings, directory), Target(directory) as target, Meter("copied") as meter:
+            teller = _Teller(settings, meter)
+            recorder = _recorder(source, target, meter, teller)
+            cut = await recorder.create()
+            deleted = 0 if keep is None else await recorder.remove_before(cut.at_ms - keep)
         try:
             await source.note(cut.at_ms, expect_every)
         except FloError as error:
@@ -144,7 +145,7 @@ def follow(settings: Settings, directory: Path, every: int, keep: int) -> None:
             await Follower(
                 source,
                 target,
-                Recorder(source, target, meter.advance, teller.warn),
+                _recorder(source, target, meter, teller),
                 every_ms=every,
                 keep_ms=keep,
                 on_cut=teller.stored,
@@ -194,6 +195,15 @@ async def _source_of(client: FloClient, settings: Settings) -> Source:
     source = Source(client._open_caller(), parse_endpoints(settings.host), settings.timeout_ms)
     await source.refresh()
     return source
+
+
+def _recorder(source: Source, target: Target, meter: Meter, teller: "_Teller") -> Recorder:
+    verifier = Verifier()
+    if has_server():
+        from cluster.restore.verifying import RestoringVerifier
+
+        verifier = RestoringVerifier(target.path / ".verify.part", teller.warn)
+    return Recorder(source, target, meter.advance, teller.warn, verifier)
 
 
 def _bytes(cut: Cut) -> int:

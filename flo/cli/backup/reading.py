@@ -13,14 +13,17 @@ import click
 
 from flo._backup.checking import Checker
 from flo._backup.files import Advance, BackupError, DamagedError
-from flo._backup.manifests import time_of
+from flo._backup.manifests import read_manifest, time_of
 from flo._backup.sets import chain_to, choose, finished_sets, is_lost
 from flo._util.display import moment, size
-from flo.cli.backup.shared import DIRECTORY, Meter, at_option, fail, failures, warn
+from flo.cli.backup.shared import DIRECTORY, Meter, at_option, fail, failures, has_server, warn
 from flo.cli.common import output
 from flo.cli.common.settings import Settings, global_options, pass_settings
 
-ADVICE = "Fetch it again from another copy, or choose an earlier restore point with --at"
+ADVICE = (
+    "Fetch it again from another copy, or choose an earlier restore point with --at."
+    " As a last resort, `flo restore --salvage` saves what is readable"
+)
 _FAULTS_MAX = 20
 
 
@@ -64,15 +67,17 @@ def list_sets(settings: Settings, directory: Path) -> None:
 @click.option(
     "--replay",
     is_flag=True,
-    help="Also restore into TMPDIR, and compare the states with those that the nodes had.",
+    help="Fail if the trial restore cannot run here, and count the compared restore points.",
 )
 @at_option
 @global_options
 @pass_settings
 def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) -> None:
-    """Verify the digest of every file in DIR; exit code 1 names the damaged ones.
+    """Verify that DIR can be restored; exit code 1 names the damaged files.
 
-    With --at it checks only what a restore to that time needs.
+    It verifies every file and row, restores a few partitions at a time into TMPDIR, and compares
+    the states with those that the nodes had. With --at it checks
+    only what a restore to that time needs.
 
     \b
     JSON: {"sets", "cuts", "bytes", "last_ms", "compared_cuts"}
@@ -80,12 +85,15 @@ def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) 
     \b
     Example: flo backup check backups --replay
     """
+    if replay:
+        output.need_server()
+    restores = has_server()
     with failures(settings, Path(gettempdir())):
         sets = finished_sets(directory) if at is None else [chain_to(choose(directory, at))]
         sizes = [_bytes_of(each) for each in sets]
         compared: list[int] = []
-        with Meter("checked", sum(sizes) * (1 + replay)) as meter:
-            found = _faults(sets, meter.advance, compared if replay else None)
+        with Meter("checked", sum(sizes) * (1 + restores)) as meter:
+            found = _faults(sets, meter.advance, compared if restores else None, is_required=replay)
             faults = list(islice(found, _FAULTS_MAX + 1))
         if faults:
             _refuse(settings, faults)
@@ -96,8 +104,8 @@ def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) 
     cuts, last_ms = sum(map(len, sets)), time_of(sets[-1][-1])
     document = {"sets": len(sets), "cuts": cuts, "bytes": nbytes, "last_ms": last_ms}
     text = f"intact: {cuts:,} cut{'s' * (cuts > 1)}, the last of {moment(last_ms)}"
-    text += f"; replayed, and equal to the nodes' states at {len(compared):,} of them" * replay
-    document["compared_cuts"] = len(compared)
+    text += f"; replayed, and equal to the nodes' states at {sum(compared):,} of them" * replay
+    document["compared_cuts"] = sum(compared) * replay
     output.print_result(document, text, settings.output_format)
 
 
@@ -112,7 +120,7 @@ def _bytes_of(manifests: list[Path]) -> int:
 
 
 def _faults(
-    sets: list[list[Path]], advance: Advance, compared: list[int] | None
+    sets: list[list[Path]], advance: Advance, compared: list[int] | None, *, is_required: bool
 ) -> Iterator[DamagedError]:
     """With `compared`, whole sets are replayed too. A set that --keep deletes has no faults."""
     checker = Checker(advance)
@@ -120,7 +128,7 @@ def _faults(
         faults = list(islice(checker.faults_of(manifests), _FAULTS_MAX + 1))
         if not faults and compared is not None:
             try:
-                compared += _replay(manifests, advance)
+                compared.append(_replay(manifests, advance, is_required=is_required))
             except DamagedError as error:
                 faults = [error]
         if manifests[0].parent.exists():
@@ -138,17 +146,22 @@ def _refuse(settings: Settings, faults: list[DamagedError]) -> NoReturn:
     fail(settings, "BACKUP_DAMAGED", advice, output.EXIT_NO)
 
 
-def _replay(manifests: list[Path], advance: Advance) -> list[int]:
-    """The times of the cuts whose digests were compared."""
-    output.need_server()
-    from cluster.restore.replay import replayed
+def _replay(manifests: list[Path], advance: Advance, *, is_required: bool) -> int:
+    """The number of cuts whose digests were compared."""
+    from cluster.restore.verifying import check_snapshots, try_restore
 
-    compared: list[int] = []
-    with (
-        scratch() as folder,
-        replayed(manifests, folder, advance, lambda cut: compared.append(cut.at_ms)),
-    ):
-        return compared
+    try:
+        with scratch() as folder:
+            return try_restore(lambda: map(read_manifest, manifests), folder / "states", advance)
+    except OSError as error:
+        if is_required:
+            raise
+        warn(
+            f"{manifests[0].parent} was not restored on trial ({error.strerror}), only its files"
+            " and rows are verified: set TMPDIR to a directory with space for the largest partition"
+        )
+        check_snapshots(read_manifest(manifests[0]), advance)
+        return 0
 
 
 @contextmanager

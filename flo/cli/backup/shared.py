@@ -11,6 +11,7 @@ import click
 
 from flo._backup.files import BackupError, DamagedError
 from flo._util.durations import amount_of
+from flo._util.server_check import check_server
 from flo.cli.common import output
 from flo.cli.common.progress import Progress
 from flo.cli.common.settings import Settings
@@ -118,6 +119,16 @@ class Meter:
 
 def warn(message: str) -> None:
     echo(f"flo: {message}", err=True)
+
+
+def has_server() -> bool:
+    """Whether states can be read on this machine; warns if not."""
+    try:
+        check_server()
+    except ImportError as error:
+        warn(f"only the digests of the files are verified. To restore them on trial, {error}")
+        return False
+    return True
 
 
 def fail(settings: Settings, code: str, message: str, exit_code: int) -> NoReturn:

@@ -1,0 +1,84 @@
+"""Keeps commands that need a damaged row out of the log of a degraded replica.
+
+No replica may skip a committed command: an intact copy would apply it. So the leader first applies
+each batch to a discarded overlay, which needs all of the log applied.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from typing import TYPE_CHECKING, Final, cast
+
+from cluster.partition.expansions import EXPANSIONS
+from cluster.partition.reads import DAMAGED_ROW
+from cluster.primitives.redis.rounds import EFFECTS
+from cluster.primitives.table import new_machine
+from cluster.state.commands import encode_entry
+from cluster.state.overlay import Overlay
+from flo.wire.status import Reason
+
+if TYPE_CHECKING:
+    from cluster.partition.reads import Waiter
+    from cluster.partition.replica import Replica
+    from cluster.partition.waiting_commands import Batch
+    from cluster.state.commands import Command, Result
+
+_SEARCHES_MAX: Final = 8
+_BUSY: Final[Result] = (int(Reason.SHARD_BUSY),)
+
+
+class Screening:
+    """For one entry, with the time `stamp_ms`."""
+
+    def __init__(self, replica: Replica, partition: int, stamp_ms: int) -> None:
+        self._replica = replica
+        self._partition = partition
+        self._stamp_ms = stamp_ms
+
+    def screen(self, batch: Batch) -> bool:
+        """Answers and removes the commands that cannot be applied. False if no entry can, because
+        a timer, an expiry or a cleanup needs a damaged row."""
+        commands, searches = batch.commands, 0
+        while self._fails(commands):
+            count = bisect_left(range(len(commands)), True, key=lambda n: self._fails(commands[:n]))
+            if not count:
+                self._refuse_from(batch, 0, DAMAGED_ROW)
+                return False
+            searches += 1
+            # The effects of a script depend on those before it.
+            if searches == _SEARCHES_MAX or commands[count - 1][0] == EFFECTS:
+                self._refuse_from(batch, count, _BUSY)
+            self._refuse(commands.pop(count - 1), batch.waiters.pop(count - 1), DAMAGED_ROW)
+        return True
+
+    def _refuse_from(self, batch: Batch, first: int, refusal: Result) -> None:
+        while len(batch.commands) > first:
+            self._refuse(batch.commands.pop(first), batch.waiters.pop(first), refusal)
+
+    def _refuse(self, command: Command, waiter: Waiter, refusal: Result) -> None:
+        """The retry of an applied command gets its result, unless that has to be read from rows."""
+        session, sequence = cast(int, command[1]), cast(int, command[2])
+        is_kept = session != 0 and command[0] not in EXPANSIONS
+        waiter.on_result((self._replica.recall(session, sequence) if is_kept else None) or refusal)
+
+    def _fails(self, commands: list[Command]) -> bool:
+        replica = self._replica
+        machine = new_machine(partition=self._partition, partition_count=replica.partition_count)
+        payload = encode_entry(self._stamp_ms, commands)
+        try:
+            with replica.view() as (txn, _):
+                changes = Overlay(txn)
+                machine.load(changes)
+                results = machine.apply(changes, machine.applied_index + 1, payload)
+                machine.finish(changes)
+                for command, result in zip(commands, results, strict=True):
+                    if command[0] in EXPANSIONS and result[0] == 0:
+                        EXPANSIONS[command[0]](changes, result)
+                # Storing a row needs its page, even if the command has not read it.
+                for table, key in changes.changed_keys():
+                    txn.get(table, key)
+        except Exception as error:
+            if not replica.tolerates(error):
+                raise
+            return True
+        return False

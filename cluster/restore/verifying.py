@@ -1,0 +1,78 @@
+"""Verifies a backup by restoring it, a few partitions at a time, and keeps nothing."""
+
+import shutil
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from pathlib import Path
+
+from cluster.restore.replay import check_snapshot, replay
+from cluster.restore.states import States, plain_errors
+from cluster.state.errors import UnknownCommand
+from flo._backup.checking import Verifier
+from flo._backup.files import Advance, BackupError, MismatchError
+from flo._backup.manifests import Cut
+
+_GROUP_BYTES = 256 << 20
+"""Of the snapshots that are restored together; each group reads the logs again."""
+
+
+def try_restore(
+    cuts: Callable[[], Iterable[Cut]],
+    folder: Path,
+    advance: Advance,
+    on_mismatch: Callable[[MismatchError], None] | None = None,
+    checked: Container[Path] = (),
+) -> int:
+    """Returns how many cuts have all digests. Deletes `folder`, and raises as `replayed` does."""
+    first = next(iter(cuts()))
+    compared: list[Cut] = []
+    shutil.rmtree(folder, ignore_errors=True)
+    for numbers in _groups(first):
+        folder.mkdir(0o700)
+        try:
+            with plain_errors(folder), States(folder, first.partition_count) as states:
+                compared = replay(states, cuts(), numbers, advance, on_mismatch, checked=checked)
+        finally:
+            shutil.rmtree(folder, ignore_errors=True)
+    return len(compared)
+
+
+def check_snapshots(first: Cut, advance: Advance) -> None:
+    """Needs no space. Raises DamagedError."""
+    for part in first.parts:
+        if part.snapshot is not None:
+            check_snapshot(first.path.with_name(part.snapshot.file), advance)
+
+
+def _groups(first: Cut) -> Iterator[set[int]]:
+    numbers, total = set[int](), 0
+    for part in first.parts:
+        size = part.snapshot.size if part.snapshot else 0
+        if numbers and total + size > _GROUP_BYTES:
+            yield numbers
+            numbers, total = set(), 0
+        numbers.add(part.partition)
+        total += size
+    yield numbers
+
+
+class RestoringVerifier(Verifier):
+    """Restores into `folder`, which is its own."""
+
+    def __init__(self, folder: Path, warn: Callable[[str], None]) -> None:
+        self._folder = folder
+        self._warn = warn
+        self._checked: set[Path] = set()
+
+    def check_snapshot(self, path: Path, advance: Advance) -> None:
+        check_snapshot(path, advance)
+        self._checked = {each for each in self._checked if each.parent == path.parent} | {path}
+
+    def mismatches(self, cuts: Sequence[Cut], advance: Advance, /) -> list[int]:
+        found: list[MismatchError] = []
+        try:
+            try_restore(lambda: cuts, self._folder, advance, found.append, self._checked)
+        except BackupError as error:
+            if not isinstance(error.__cause__, UnknownCommand):
+                raise
+            self._warn("the backup was not restored on trial: use the release that the nodes run")
+        return sorted({each.partition for each in found})
