@@ -53,12 +53,16 @@ def dropped_of(copy: NodeReplica, first: int) -> Dropped:
     return Dropped(copy.number, first, copy.last, dict(commands.most_common()), unreadable)
 
 
+def operation_name(code: int) -> str:
+    # The other commands without a request are forms of an import.
+    return _NAMES.get(code, "cluster.import")
+
+
 def _operations(entry: Entry) -> Iterator[str]:
     kind, payload = entry.data[0], entry.data[1:]
     if kind == COMMANDS_KIND:
         for command in decode_entry(payload, RULES.field_counts)[1] if payload else ():
-            # The other commands without a request are forms of an import.
-            yield _NAMES.get(command[0], "cluster.import")
+            yield operation_name(command[0])
     elif kind == JOIN_KIND:
         yield "large request"
     elif kind not in _WITHOUT_COMMANDS:

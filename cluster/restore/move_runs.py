@@ -59,12 +59,15 @@ class RunMover:
         self._move_functions()
         for source, view in enumerate(move.old):
             parts: list[_Row] = []
-            for row in self._rows(source, _BEFORE_RUNS) if source in move.sources else ():
+            for row in self.run_rows(source) if source in move.sources else ():
                 parts.append(row)
                 if row[0] == Kind.RUN_INPUT:
                     self._move_run(source, parts)
                     parts = []
             self._move_lanes(view.txn)
+
+    def run_rows(self, source: int) -> Iterator[_Row]:
+        return self._rows(source, _BEFORE_RUNS)
 
     def _rows(self, source: int, after: "Place | None") -> Iterator[_Row]:
         old = self._move.old

@@ -12,7 +12,7 @@ from cluster.primitives.view import View
 from cluster.restore.offline import Offline
 from flo._backup.files import Advance, BackupError
 from flo._export.documents import describe
-from flo.wire.messages.export import EXPIRED, IMPORT_FINISH, RUN_KINDS, WRITTEN, Numbered
+from flo.wire.messages.export import EXPIRED, IMPORT_FINISH, RUN_KINDS, WRITTEN, Numbered, Row
 from flo.wire.routing import partition_of, stream_home
 
 _SOURCE = 1
@@ -45,13 +45,13 @@ class Move:
         self._changes: dict[int, list[Callable[[Context], object]]] = {}
         self._bytes = 0
 
-    def home(self, namespace: bytes, name: bytes) -> int:
+    def home(self, namespace: bytes, name: bytes, /) -> int:
         return partition_of(namespace, name, self.new.partition_count)
 
     def stream_home(self, namespace: bytes, name: bytes) -> int:
         return self.home(namespace, stream_home(name))
 
-    def heirs(self, source: int) -> range:
+    def heirs(self, source: int, /) -> range:
         """The new partitions that may get names of an old one."""
         step = self.step if self.keeps_slots else 1
         return range(source % step, self.new.partition_count, step)
@@ -77,7 +77,13 @@ class Move:
     def add_rows(self, target: int, rows: list[Numbered]) -> None:
         """Imports exported rows."""
         nbytes = sum(_CHANGE_BYTES + bytes_of(row) for _, row in rows)
-        self.add(target, partial(_import, rows), nbytes)
+        self.add(target, partial(_import, rows, self.refuse), nbytes)
+
+    def refuse(self, row: Row) -> None:
+        """Called with a row that its new partition has not accepted."""
+        raise BackupError(
+            f"{describe(row)} does not fit into its new partition: restore without --partitions"
+        )
 
     def flush(self) -> None:
         while self._changes:
@@ -99,12 +105,10 @@ class Move:
                     more = restore(context, (0, 0, 0, 0, _SOURCE, IMPORT_FINISH, ()))[2]
 
 
-def _import(rows: list[Numbered], context: Context) -> None:
+def _import(rows: list[Numbered], refuse: Callable[[Row], None], context: Context) -> None:
     handler = restore_runs if rows[0][1][0] in RUN_KINDS else restore
     outcomes = handler(context, (0, 0, 0, 0, _SOURCE, 0, tuple(rows)))[1]
     assert isinstance(outcomes, bytes)
     for (_, row), outcome in zip(rows, outcomes, strict=True):
         if outcome not in (WRITTEN, EXPIRED):
-            raise BackupError(
-                f"{describe(row)} does not fit into its new partition: restore without --partitions"
-            )
+            refuse(row)

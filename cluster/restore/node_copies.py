@@ -3,21 +3,23 @@
 import json
 import shutil
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from cluster.control.topology import CONTROL
-from cluster.levels import NEWEST
+from cluster.partition.replica import Replica
 from cluster.restore.dropped import Dropped, dropped_of
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.node_keys import merged_keyrings, update_keys
 from cluster.restore.node_posts import last_post, set_marks
 from cluster.restore.node_replica import NodeReplica
 from cluster.restore.replay import KEEP_EVERY_BYTES, apply_all
-from cluster.restore.states import States, damage_of, raise_level
+from cluster.restore.salvage.losses import Lost
+from cluster.restore.salvage.nodes import salvage_best
+from cluster.restore.salvage.rebuilding import rejoin_callers
+from cluster.restore.states import States, damage_of
 from cluster.state.errors import CorruptState, UnknownCommand
-from cluster.state.machine import skip_numbers
 from cluster.storage.log_marks import marked_batch
 from cluster.util.failure import Failure, described
 from flo._backup.files import Advance, BackupError, quiet
@@ -48,6 +50,7 @@ class NodeCopies:
         *,
         allow_empty: bool,
         stop_before: Mapping[int, int],
+        salvage: bool = False,
     ) -> None:
         """`stop_before` has, for some partitions, the first entry to leave out."""
         self._nodes = [NodeFiles(path, stack) for path in paths]
@@ -56,6 +59,9 @@ class NodeCopies:
         self._allow_empty = allow_empty
         self._stop_before = stop_before
         self.dropped: list[Dropped] = []
+        self._may_salvage = salvage
+        self._salvaged: list[int] = []
+        self.lost: list[Lost] = []
         self.partition_count = self._nodes[0].founding.partition_count
         numbers = set(range(self.partition_count))
         if any(each.has_control for each in self._nodes):
@@ -71,7 +77,8 @@ class NodeCopies:
             self._read(node)
         for number, copies in self._copies.items():
             self._copies[number] = _best_first(copies)
-        self._refuse_missing()
+        if not self._may_salvage:
+            self._refuse_missing()
         self.dropped = [self._drop_from(*each) for each in sorted(self._stop_before.items())]
 
     def _drop_from(self, number: int, entry: int) -> Dropped:
@@ -132,9 +139,11 @@ class NodeCopies:
         found = [self._build_best(states, number, advance) for number in self._copies]
         for each in found:
             if each.node is None:
-                _begin_empty(states, each.partition)
+                states.begin_empty(each.partition)
         chosen = {number: copies[0] for number, copies in self._copies.items() if copies}
-        set_marks(states, chosen, self._sure_posts)
+        set_marks(states, {**chosen, **dict.fromkeys(self._salvaged)}, self._sure_posts)
+        if self._salvaged:
+            rejoin_callers(states)
         update_keys(states, [each.path for each in self._nodes], self._warn)
         states.store()
         return found
@@ -170,8 +179,41 @@ class NodeCopies:
                 trouble = _damage_or_raise(states, copies[0], error)
             self._troubles[number].append(trouble)
             del copies[0]
+        if self._may_salvage:
+            return self._salvage(states, number, advance)
         self._refuse_missing()
         return Reach(number)
+
+    def _salvage(self, states: States, number: int, advance: Advance) -> Reach:
+        end = self._stop_before[number] - 1 if number in self._stop_before else None
+        found = salvage_best(states, number, self._nodes, end, advance)
+        if found is None:
+            if not any(number in each.partitions for each in self._nodes):
+                self._refuse_missing([number])
+            self.lost.append(Lost(number, "all its data: no file has a readable row"))
+            return Reach(number)
+        node, salvaged = found
+        for trouble in self._troubles.pop(number):
+            self._warn(f"{trouble}; {_named([number])} is salvaged")
+        self.lost += salvaged.lost
+        self._salvaged.append(number)
+        self._sure_posts[number] = last_post(states.replicas[number])
+        return Reach(number, node.node_id, salvaged.entry, salvaged.stamp_ms)
+
+    def _begin(self, states: States, copy: NodeReplica) -> Replica:
+        """A state has only committed entries, so that of a directory which is behind can stand in
+        for a damaged one, and the longer log still counts."""
+        try:
+            return copy.begin(states)
+        except BackupError as error:
+            for other in self._copies[copy.number][1:]:
+                _remove(states, copy.number)
+                with suppress(BackupError, CorruptState):
+                    replica = other.begin(states)
+                    if copy.base <= replica.applied_index <= other.end < copy.end:
+                        self._troubles[copy.number].append(str(error))
+                        return replica
+            raise
 
     def _build(self, states: States, copy: NodeReplica, advance: Advance) -> Reach:
         number, path = copy.number, states.folder_of(copy.number) / _NOTE
@@ -180,7 +222,7 @@ class NodeCopies:
         replica = states.resume(number) if note.get("of") == str(copy.node.path) else None
         if replica is None:
             _remove(states, number)
-            replica = copy.begin(states)
+            replica = self._begin(states, copy)
             committed = max(replica.applied_index, min(copy.end, max(known)))
             note = _write_note(path, {"of": str(copy.node.path), "committed": committed})
         advance(replica.applied_index)
@@ -194,8 +236,8 @@ class NodeCopies:
         unconfirmed = copy.end - note["committed"]
         return Reach(number, copy.node.node_id, copy.end, replica.stamp_ms, unconfirmed)
 
-    def _refuse_missing(self) -> None:
-        missing = [number for number, copies in self._copies.items() if not copies]
+    def _refuse_missing(self, missing: Sequence[int] = ()) -> None:
+        missing = missing or [number for number, copies in self._copies.items() if not copies]
         if not missing or (self._allow_empty and not self._stop_before.keys() & missing):
             return
         plan = max((each.document() for each in self._nodes), key=lambda each: each.version).plan
@@ -208,6 +250,7 @@ class NodeCopies:
         )
         if holders:
             text += f"add the directory of node {' or '.join(map(str, sorted(holders)))}, "
+        text += "save the readable rows with --salvage, " * bool(troubles)
         instead = " in place of --stop-before" * bool(self._stop_before.keys() & missing)
         raise BackupError(
             f"{text}restore a backup, or give up that data with --allow-empty{instead}"
@@ -306,17 +349,6 @@ def _remove(states: States, number: int) -> None:
     (folder / _NOTE).unlink(missing_ok=True)
     if folder.exists():
         shutil.rmtree(folder)
-
-
-def _begin_empty(states: States, number: int) -> None:
-    _remove(states, number)
-    level = max((each.level for each in states.replicas.values()), default=NEWEST)
-    # The lost versions are unknown, and may have begun high, after a restore or an import.
-    highest = max(map(states.revision_of, states.replicas), default=0)
-    replica = states.add(number)
-    raise_level(replica, level)
-    replica.store()
-    states.change(number, lambda txn: skip_numbers(txn, highest))
 
 
 def _name(number: int) -> str:

@@ -5,6 +5,7 @@ import fcntl
 import os
 import re
 from contextlib import ExitStack, suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Any, cast
 
@@ -48,6 +49,7 @@ class NodeFiles:
         except DataDirectoryError as error:
             raise BackupError(str(error)) from error
         self.founding = founding
+        self.level = level
         self.incarnation = cast("str", content["incarnation"])
         self.generation = cast("int", content["generation"])
         self.has_control = level >= ACCESS
@@ -81,13 +83,24 @@ class NodeFiles:
         except DataDirectoryError as error:
             raise BackupError(f"{path} is damaged or missing") from error
 
-    def open_log(self) -> Wal:
-        """Reads all of it. Raises BackupError."""
+    @cached_property
+    def readable_log(self) -> tuple[Wal | None, str]:
+        """The log up to its first damage, and what that is."""
+        try:
+            return self.open_log(), ""
+        except BackupError as error:
+            with suppress(BackupError):
+                if isinstance(damage := error.__cause__, WalDamaged):
+                    return self.open_log((damage.file, damage.offset)), str(error)
+            return None, str(error)
+
+    def open_log(self, end: tuple[str, int] | None = None) -> Wal:
+        """Reads all of it, or up to a file and an offset. Raises BackupError."""
         folder = self.path / "wal"
         tail_bytes = _TAILS_BYTES // len(self.partitions or [0])
         config = WalConfig(groups_max=PARTITIONS_MAX + 1, tail_bytes=tail_bytes, warn_bytes=1 << 62)
         try:
-            wal = Wal.open(_Unchanged(folder), config, where=str(folder))
+            wal = Wal.open(_Unchanged(folder, end), config, where=str(folder))
         except (WalDamaged, OSError) as error:
             raise BackupError(self.trouble(error)) from error
         self._stack.callback(wal.close)
@@ -124,17 +137,21 @@ class NodeFiles:
 class _Unchanged:
     """A `Storage` that drops all changes. Opening a log only tidies up behind its last batch."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, end: tuple[str, int] | None) -> None:
         self._folder = folder
+        self._end = end
 
     def open(self, name: str) -> File:
-        return _UnchangedFile(DiskFile(os.open(self._folder / name, os.O_RDONLY)))
+        end = self._end[1] if self._end and self._end[0] == name else None
+        return _UnchangedFile(DiskFile(os.open(self._folder / name, os.O_RDONLY)), end)
 
     def create(self, name: str) -> File:
         raise FileNotFoundError(2, "it has no log", str((self._folder / name).parent))
 
     def list(self) -> builtins.list[str]:
-        return sorted(os.listdir(self._folder))
+        return sorted(
+            each for each in os.listdir(self._folder) if not self._end or each <= self._end[0]
+        )
 
     def rename(self, old: str, new: str) -> None:
         pass
@@ -147,11 +164,18 @@ class _Unchanged:
 
 
 class _UnchangedFile:
-    def __init__(self, file: DiskFile) -> None:
+    def __init__(self, file: DiskFile, end: int | None) -> None:
+        self._end = end
+        """From there on it reads as zero bytes."""
         self._file = file
 
     def read_at(self, offset: int, nbytes: int) -> bytes:
-        return self._file.read_at(offset, nbytes)
+        data = self._file.read_at(offset, nbytes)
+        return (
+            data
+            if self._end is None
+            else data[: max(self._end - offset, 0)].ljust(len(data), b"\0")
+        )
 
     def size(self) -> int:
         return self._file.size()

@@ -41,8 +41,12 @@ def update_keys(states: States, nodes: Sequence[Path], warn: Callable[[str], Non
     newest = max(tables, key=lambda each: each.version)
     if is_unreadable and not newest.is_closed:
         newest = newest._replace(version=newest.version + 1, is_closed=True)
-    if newest is stored:
-        return
+    if newest is not stored:
+        write_keys(states, newest)
+
+
+def write_keys(states: States, newest: KeyTable) -> None:
+    stored = states.api_keys() or KeyTable()
     replica = states.replicas.get(CONTROL) or states.add(CONTROL)
     raise_level(replica, ACCESS)
     head = keys.Head(newest.version, newest.is_closed, len(newest.keys))

@@ -32,14 +32,17 @@ def last_post(replica: Replica) -> int:
         return max((_ROW_KEY.unpack(key)[1] for key, _ in txn.scan(Table.POSTS, b"")), default=0)
 
 
-def set_marks(states: States, copies: Mapping[int, NodeReplica], sure: Mapping[int, int]) -> None:
-    """`sure` has, for each partition, the last post of a committed entry."""
+def set_marks(
+    states: States, copies: Mapping[int, NodeReplica | None], sure: Mapping[int, int]
+) -> None:
+    """`sure` has, for each partition, the last post of a committed entry. A salvaged partition has
+    no copy."""
     for target, copy in copies.items():
         lowered = {}
         for source, mark in _marks(states.replicas[target]).items():
             held = dict(_held(states.replicas[source], target, mark))
             doubtful = {n: post for n, post in held.items() if n > sure.get(source, 0)}
-            missed = doubtful.keys() - _delivered(copy, source, doubtful)
+            missed = doubtful.keys() - (_delivered(copy, source, doubtful) if copy else ())
             before = min(missed, default=mark + 1)
             last = max((number for number in held if number < before), default=0)
             if last != mark:

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import secrets
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
@@ -19,6 +20,8 @@ from cluster.restore.node_copies import NodeCopies, Reach
 from cluster.restore.node_files import FOUNDING
 from cluster.restore.repartition import repartitioned
 from cluster.restore.replay import replayed
+from cluster.restore.salvage.backups import salvage_backup
+from cluster.restore.salvage.losses import Lost
 from cluster.restore.staging import Staging
 from cluster.restore.states import States, plain_errors
 from cluster.restore.workers import default_count
@@ -57,6 +60,7 @@ class Request(NamedTuple):
     stop_before: tuple[tuple[int, int], ...] = ()
     """Partitions, each with the first entry to leave out."""
     processes: int | None = None
+    salvage: bool = False
 
     @property
     def folders(self) -> dict[int, str]:
@@ -78,6 +82,8 @@ class Report(NamedTuple):
     is_closed: bool = False
     has_secrets: bool = False
     dropped: Sequence[Dropped] = ()
+    lost: Sequence[Lost] = ()
+    """What a salvage has left out."""
 
 
 def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Report:
@@ -95,6 +101,7 @@ def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Repo
             request.replication,
         ]
         asked += sorted(request.stop_before)
+        asked += ["salvage"] * request.salvage
         stored = staging.finished(asked)
         if stored is None:
             with ExitStack() as open_states:
@@ -105,6 +112,7 @@ def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Repo
             report = Report(*stored)
             report = report._replace(
                 copies=[Reach(*each) for each in report.copies],
+                lost=[Lost(*each) for each in report.lost],
                 dropped=[Dropped(*each) for each in report.dropped],
             )
         staging.publish()
@@ -162,11 +170,19 @@ def _check(request: Request) -> bool:
     return not backups
 
 
+def _attempt(request: Request) -> list[str]:
+    """Keeps a salvage from resuming, which would forget what it has dropped."""
+    return [secrets.token_hex(8)] * request.salvage
+
+
 class _Backup:
     def __init__(self, request: Request, _stack: ExitStack, warn: Callable[[str], None]) -> None:
         self._warn, self._partitions = warn, request.partitions
         self._on_mismatch = (lambda error: warn(str(error))) if request.allow_mismatch else None
-        self._chain = chain_to(choose(request.sources[0], request.at_ms))
+        self._attempt = _attempt(request)
+        self._chain = chain_to(
+            choose(request.sources[0], request.at_ms), checks_files=not request.salvage
+        )
         self.again = f" with --at '{moment(time_of(self._chain[-1])).partition(' (')[0]}'"
         """Under `flo backup follow`, or for '2h ago', the same command would take a later cut."""
         self.name = self._chain[-1].name
@@ -176,10 +192,15 @@ class _Backup:
         return []
 
     def build(self, staging: Staging, stack: ExitStack, stage: Stage) -> tuple[States, Report]:
-        if staging.begin([self.name, self._partitions, self._on_mismatch is None]):
+        if staging.begin([self.name, self._partitions, self._on_mismatch is None, *self._attempt]):
             self._warn(_GOING_ON)
         total = sum(size for path in self._chain for _, size in read_manifest(path).files)
         with stage("restored", total, "bytes") as advance:
+            if self._attempt:
+                count = read_manifest(self._chain[0]).partition_count
+                states = stack.enter_context(States(staging.work, count))
+                lost = salvage_backup(states, self._chain, advance, self._warn)
+                return states, Report(manifest=str(self._chain[-1]), lost=lost)
             replaying = replayed(self._chain, staging.work, advance, on_mismatch=self._on_mismatch)
             states = stack.enter_context(replaying)
         return states, Report(manifest=str(self._chain[-1]))
@@ -197,7 +218,9 @@ class _Nodes:
             warn,
             allow_empty=request.allow_empty,
             stop_before=dict(request.stop_before),
+            salvage=request.salvage,
         )
+        self._attempt = _attempt(request)
         self.again = ""
         self.name = " ".join(sorted(str(each.resolve()) for each in paths))
 
@@ -207,11 +230,13 @@ class _Nodes:
     def build(self, staging: Staging, stack: ExitStack, stage: Stage) -> tuple[States, Report]:
         copies = self._copies
         copies.choose()
-        if staging.begin([copies.identity, self._partitions]):
+        if staging.begin([copies.identity, self._partitions, *self._attempt]):
             self._warn(_GOING_ON)
         states = stack.enter_context(States(staging.work, copies.partition_count))
         with stage("restored", copies.entries, "entries") as advance:
-            return states, Report(copies=copies.build(states, advance), dropped=copies.dropped)
+            return states, Report(
+                copies=copies.build(states, advance), dropped=copies.dropped, lost=copies.lost
+            )
 
 
 def _write(

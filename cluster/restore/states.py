@@ -1,6 +1,7 @@
 """The states of all partitions of a cluster, outside of any node."""
 
 import errno
+import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -10,11 +11,12 @@ import lmdb
 from cluster.control.keys import TableReader
 from cluster.control.topology import CONTROL
 from cluster.gate.grants import KeyTable
-from cluster.levels import encode_level, release_of
+from cluster.levels import NEWEST, encode_level, release_of
 from cluster.partition.replica import Replica
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, MapFull, StoreFull, UnknownCommand
+from cluster.state.machine import skip_numbers
 from cluster.state.store import WriteTransaction
 from cluster.storage.files import DiskFailed
 from cluster.storage.lmdb_errors import means_full
@@ -66,6 +68,16 @@ class States:
                 for _ in checked_rows(txn):
                     continue
         return self.load(number)
+
+    def begin_empty(self, number: int) -> None:
+        self.drop(number)
+        if self.folder_of(number).exists():
+            shutil.rmtree(self.folder_of(number))
+        level = max((each.level for each in self.replicas.values()), default=NEWEST)
+        # The lost versions are unknown, and may have begun high, after a restore or an import.
+        highest = max(map(self.revision_of, self.replicas), default=0)
+        raise_level(self.add(number), level)
+        self.change(number, lambda txn: skip_numbers(txn, highest))
 
     def resume(self, number: int) -> Replica | None:
         """The state that an interrupted process has left, if any."""

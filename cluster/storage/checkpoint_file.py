@@ -61,6 +61,11 @@ def read_record(folder: Path) -> bytes:
     return record
 
 
+def read_metas(folder: Path) -> tuple[bytes, ...]:
+    """The heads of both meta pages. Raises OSError and CorruptState."""
+    return _BODY.unpack(read_record(folder)[_CRC_BYTES:])[-2:]
+
+
 def write_record(folder: Path, record: bytes, *, is_first: bool) -> None:
     """Makes it durable; with `is_first` also the file's name. Raises OSError and SyncFailed; the
     disk may then have this record or the former one."""

@@ -132,14 +132,14 @@ def choose(directory: Path, at_ms: int | None = None) -> Path:
     return paths[-1]
 
 
-def chain_to(manifest: Path) -> list[Path]:
+def chain_to(manifest: Path, *, checks_files: bool = True) -> list[Path]:
     """The manifests from the first of the set to this one. Their files exist, with the right
     sizes. Raises DamagedError."""
     chain: list[Path] = []
     cut = read_manifest(manifest)
     while True:
         chain.append(cut.path)
-        for path, size in cut.files:
+        for path, size in cut.files if checks_files else ():
             check_size(path, size)
         if not cut.previous:
             return chain[::-1]

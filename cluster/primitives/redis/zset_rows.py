@@ -35,7 +35,7 @@ FIRST: Final = b""
 END: Final = b"\xff" * SCORE_BYTES
 """Sort before and after all entries."""
 
-_KEPT_BYTES: Final = SCORE_BYTES + 400
+KEPT_BYTES: Final = SCORE_BYTES + 400
 _LAST_DIGEST: Final = b"\xff" * 16
 _DOUBLE: Final = Struct(">d")
 _pack_double: Final = _DOUBLE.pack
@@ -99,7 +99,7 @@ class Zset(Collection):
         else:
             self._count_row(old, -1)
             self.delete(b"s" + old)
-        self.put(b"s" + place, entry[_KEPT_BYTES:], is_new=True)
+        self.put(b"s" + place, entry[KEPT_BYTES:], is_new=True)
         self.put(b"m" + digest, place, is_new=old is None)
 
     def remove(self, entry: Entry) -> None:
@@ -148,9 +148,9 @@ class Zset(Collection):
         """The number of entries before `bound`."""
         if bound in (FIRST, END):
             return 0 if bound == FIRST else self.count
-        kept = bound[:_KEPT_BYTES]
+        kept = bound[:KEPT_BYTES]
         rank = index.rank_of(kept)
-        if len(bound) > _KEPT_BYTES:
+        if len(bound) > KEPT_BYTES:
             for _ in self.entries(kept, bound):
                 self.db.spend(1, 0)
                 rank += 1
@@ -159,15 +159,15 @@ class Zset(Collection):
     def seek(self, index: Index, rank: int) -> tuple[bytes, int]:
         """Where `entries` must start for the one with this rank, and how many precede it there."""
         place = index.place_at(rank)
-        kept = place[:_KEPT_BYTES]
+        kept = place[:KEPT_BYTES]
         return kept, 0 if place == kept else rank - index.rank_of(kept)
 
     def entries(self, start: bytes, end: bytes, *, back: bool = False) -> Iterator[Entry]:
         """Those from `start` on and before `end`. The caller accounts for their number."""
-        last = end if len(end) <= _KEPT_BYTES else end[:_KEPT_BYTES] + _LAST_DIGEST
+        last = end if len(end) <= KEPT_BYTES else end[:KEPT_BYTES] + _LAST_DIGEST
         alike: list[Entry] = []
-        for place, rest in self.rows(b"s" + start[:_KEPT_BYTES], b"s" + last, back=back):
-            kept = place[1 : 1 + _KEPT_BYTES]
+        for place, rest in self.rows(b"s" + start[:KEPT_BYTES], b"s" + last, back=back):
+            kept = place[1 : 1 + KEPT_BYTES]
             if alike and not (rest and alike[0].startswith(kept)):
                 yield from _between(alike, start, end, back)
                 alike = []
@@ -183,14 +183,14 @@ class Zset(Collection):
     def by_digest(self, start: bytes) -> Iterator[tuple[bytes, Entry]]:
         """Digests from `start` on, with their entries: an order that no change of a score moves."""
         for name, place in self.rows(b"m" + start, b"m" + _LAST_DIGEST):
-            rest = self.get(b"s" + place) if len(place) > _KEPT_BYTES else b""
+            rest = self.get(b"s" + place) if len(place) > KEPT_BYTES else b""
             assert rest is not None, "every member has both rows"
             self.db.spend(0, len(rest))
-            yield name[1:], place[:_KEPT_BYTES] + rest
+            yield name[1:], place[:KEPT_BYTES] + rest
 
 
 def _place_of(entry: Entry, digest: bytes) -> bytes:
-    return entry if len(entry) <= _KEPT_BYTES else entry[:_KEPT_BYTES] + digest
+    return entry if len(entry) <= KEPT_BYTES else entry[:KEPT_BYTES] + digest
 
 
 def _between(entries: list[Entry], start: bytes, end: bytes, back: bool) -> list[Entry]:

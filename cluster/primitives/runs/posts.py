@@ -97,10 +97,12 @@ class Posts:
             self.here.append(post)
             return
         key = _KEY.pack(target, context.new_id())
-        row = seal(key, pack(post))
-        context.txn.insert(Table.POSTS, key, row)
-        self._count(1, len(row))
+        self.insert(context.txn, key, seal(key, pack(post)))
         context.touch(POSTED, 1)
+
+    def insert(self, txn: WriteTransaction, key: bytes, row: bytes) -> None:
+        txn.insert(Table.POSTS, key, row)
+        self._count(1, len(row))
 
     def remove(self, txn: WriteTransaction, target: int, last: int) -> bool:
         """Deletes the rows for a target up to a number; false if some are left for another call."""

@@ -92,7 +92,7 @@ def _scan(
             if number > seq or run.id >= run_id:
                 begun = part if number == seq and run.id == run_id else b""
                 of: Fields = (namespace, name, number, run.id)
-                for at, kind, fields in _scan_parts(txn, run, begun):
+                for at, kind, fields in scan_parts(txn, run, begun):
                     yield (int(Kind.RUN), *of, at), (kind, *of, *fields)
         if seq < _NUMBER_MAX:
             yield (int(Kind.RUN), *names, _NUMBER_MAX, b"", LAST_PART), ()
@@ -151,9 +151,7 @@ def _scan_runs(txn: ReadTransaction, function: Function, first: int) -> Iterator
         first, width = last + 1, width * (2 if found else 8)
 
 
-def _scan_parts(
-    txn: ReadTransaction, run: Run, after: bytes
-) -> Iterator[tuple[bytes, int, Fields]]:
+def scan_parts(txn: ReadTransaction, run: Run, after: bytes) -> Iterator[tuple[bytes, int, Fields]]:
     """Name, kind and fields of each part after the named one. Names rise.
 
     They end with the run's time of creation. If that has changed, the run has continued as new, and

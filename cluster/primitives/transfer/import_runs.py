@@ -87,7 +87,7 @@ def finish_runs(context: Context, source: int) -> bool:
         context.txn.delete(Table.META, key)
         room -= 1
         if key.startswith(marks + _RUN):
-            room -= _join_children(context, key[len(marks) + 1 :])
+            room -= join_children(context, key[len(marks) + 1 :])
         elif key.startswith(marks + _FUNCTION):
             _delete_function(context, _decode(key, stored))
     return True
@@ -181,7 +181,7 @@ def _import_run(context: Context, marks: bytes, whole: WholeRun) -> int:
     return outcome
 
 
-def _join_children(context: Context, run_key: bytes) -> int:
+def join_children(context: Context, run_key: bytes) -> int:
     """Makes a run the caller of all that it waits for; returns the number of its waits."""
     run = read_run(context.txn, run_key)
     if run is None or not run.waits:

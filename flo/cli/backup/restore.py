@@ -72,6 +72,11 @@ if TYPE_CHECKING:
     help="From a backup: only warn if intact files give another state than a leader had.",
 )
 @click.option(
+    "--salvage",
+    is_flag=True,
+    help="If a partition has no intact copy: save its readable rows, and list what is dropped.",
+)
+@click.option(
     "--stop-before",
     metavar="PARTITION:ENTRY",
     multiple=True,
@@ -93,6 +98,7 @@ def restore_command(
     replication: int | None,
     allow_empty: bool,
     allow_mismatch: bool,
+    salvage: bool,
     stop_before: tuple[str, ...],
 ) -> None:
     """Make a new cluster from a backup, or from the data directories of nodes.
@@ -103,7 +109,7 @@ def restore_command(
 
     \b
     JSON: {"cluster_id", "at_ms", "partitions", "replication", "manifest",
-           "objects", "dropped_runs", "notes",
+           "objects", "dropped_runs", "notes", "lost": [{"partition", "what"}],
            "nodes": [{"id", "data_dir", "command"}],
            "copies": [{"partition", "node", "entry", "at_ms", "unconfirmed"}],
            "dropped": [{"partition", "first_entry", "last_entry", "commands",
@@ -128,6 +134,7 @@ def restore_command(
         allow_mismatch,
         tuple(map(_place, stop_before)),
         processes,
+        salvage,
     )
     with failures(settings, data_dir, advice=ADVICE):
         try:

@@ -33,6 +33,7 @@ def print_report(
         document = {name: getattr(report, name) for name in (*names, "dropped_runs")}
         copies = [each._asdict() for each in report.copies]
         document |= {"notes": notes, "nodes": nodes, "copies": copies}
+        document["lost"] = [each._asdict() for each in report.lost]
         output.print_json({**document, "dropped": [each._asdict() for each in report.dropped]})
         return
     if report.copies:
@@ -86,6 +87,12 @@ def _notes(report: "Report", request: "Request", secret_file: str | None) -> lis
 
     notes = [] if report.manifest else [_NO_CUT]
     notes += map(_dropped, report.dropped)
+    for number, what in report.lost:
+        notes.append(f"Dropped from partition {'control' if number == CONTROL else number}: {what}")
+    if report.lost:
+        notes.append("Later writes were applied as if the dropped data had never existed.")
+    elif request.salvage:
+        notes.append("The salvage has dropped nothing.")
     if any(each.unconfirmed for each in report.copies):
         notes.append("Unconfirmed entries are applied: clients may have been told that they hold.")
     if report.is_closed:

@@ -216,7 +216,9 @@ def test_state_that_is_found_damaged_gets_none(
 # Rebuilding
 
 
-def test_damaged_state_is_rebuilt_once(keeper: Keeper, caplog: pytest.LogCaptureFixture) -> None:
+def test_damaged_state_is_rebuilt_once_for_each_damage(
+    keeper: Keeper, caplog: pytest.LogCaptureFixture
+) -> None:
     keeper.can_rebuild = True
     partition = keeper.node.partitions[0]
     partition.broken = "CorruptState: for this test"
@@ -224,11 +226,14 @@ def test_damaged_state_is_rebuilt_once(keeper: Keeper, caplog: pytest.LogCapture
     assert partition.broken == REBUILDING
     keeper.tick()
     assert (keeper.reopened, keeper.replaced) == ([0], [0])
-    partition.broken = "CorruptState: again"
+    first = partition.broken = "CorruptState: for this test"
     keeper.tick()
-    assert partition.broken == "CorruptState: again", "it is left to the operator"
+    assert partition.broken == first, "it is left to the operator"
     assert keeper.replaced == [0]
     assert caplog.text.count("rebuilding its state") == 1
+    partition.broken = "CorruptState: in another row"
+    keeper.look()
+    assert partition.broken == REBUILDING
 
 
 @pytest.mark.parametrize("error", [SnapshotDamaged("no"), CorruptState("no")])

@@ -185,6 +185,11 @@ CASES = [
         "partitions 0 and 1: the replica on node 3 has stopped: WalDamaged: x",
     ),
     (
+        _nodes(vitals=Vitals(degraded=(1,))),
+        "data_damaged",
+        "node 3 has damaged data in partition 1",
+    ),
+    (
         _replica(disk_full=True),
         "disk_full",
         "partitions 0 and 1: node 3 takes no writes: its disk is full",

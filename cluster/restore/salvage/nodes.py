@@ -1,0 +1,62 @@
+"""Salvages a partition from the data directories of stopped nodes."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+
+from cluster.restore.node_files import NodeFiles
+from cluster.restore.node_replica import NodeReplica
+from cluster.restore.salvage.partitions import Origin, Salvaged, salvage
+from cluster.restore.states import States
+from cluster.storage.records import Entry
+from cluster.upkeep.damage import state_folder
+from flo._backup.files import Advance, BackupError
+
+
+def salvage_best(
+    states: States, number: int, nodes: Sequence[NodeFiles], end: int | None, advance: Advance
+) -> tuple[NodeFiles, Salvaged] | None:
+    """Tries each file, and takes the one that gets furthest and loses least. `end` is the last
+    entry to apply."""
+    tried: list[tuple[NodeFiles, Origin, Salvaged]] = []
+    present = None
+    for node in nodes:
+        for origin in _origins(node, number, end) if number in node.partitions else ():
+            present = None
+            with suppress(BackupError):
+                present = salvage(states, number, origin, advance)
+                if present.rows or present.entry > 1:
+                    tried.append((node, origin, present))
+    if not tried:
+        return None
+    node, origin, best = max(tried, key=lambda each: _rank(each[2]))
+    return node, best if best is present else salvage(states, number, origin, advance)
+
+
+def _rank(salvaged: Salvaged) -> tuple[int, int, int]:
+    return salvaged.stamp_ms, salvaged.rows, -len(salvaged.lost)
+
+
+def _origins(node: NodeFiles, number: int, end: int | None) -> Iterator[Origin]:
+    wal, damage = node.readable_log
+    copy, snapshot = None, None
+    with suppress(BackupError):
+        copy = None if wal is None else NodeReplica(node, wal, number)
+    with suppress(OSError):
+        snapshot = node.snapshot(number)
+    batches = partial(_batches, copy, end, damage)
+    if copy is not None and not copy.base:
+        yield Origin(None, 0, node.level, batches)
+    if snapshot is not None:
+        yield Origin(snapshot[2], snapshot[0], node.level, batches)
+    yield Origin(state_folder(node.path, number) / "data.mdb", None, node.level, batches)
+
+
+def _batches(
+    copy: NodeReplica | None, end: int | None, damage: str, after: int
+) -> Iterator[list[Entry]]:
+    if copy is None or after < copy.base:
+        raise BackupError(damage or "the log does not continue the state")
+    yield from copy.batches(after, min(copy.last, end or copy.last))
+    if damage:
+        raise BackupError(damage)
