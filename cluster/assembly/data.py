@@ -58,6 +58,7 @@ from cluster.storage.trust import (
     is_suspect,
     killed_by,
     move_in,
+    needs_full_check,
     opening,
     set_full_check,
     take_second_kill,
@@ -326,6 +327,7 @@ class NodeData:
         replica = self.replicas[number] = self._open_store(number, None)
         if replica.applied_index < self.wal.group(number).base_index:
             raise CorruptState("the state is older than the log")
+        self._stores[number].check_pages(NODE_BUDGET)
         replica.is_degraded = True
         self._stores[number].note_damage(CorruptState())  # For the next start.
 
@@ -359,10 +361,11 @@ class NodeData:
         )
 
     def _open_undamaged(self, number: int) -> Replica:
-        was_suspect = is_suspect(state_folder(self._path, number))
+        folder = state_folder(self._path, number)
+        was_suspect = is_suspect(folder)
         try:
             replica = self._open_replica(number)
-            if was_suspect:
+            if was_suspect or needs_full_check(folder):
                 _find_damage(replica)
             return replica
         except (CorruptState, SnapshotDamaged) as error:

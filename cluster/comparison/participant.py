@@ -54,6 +54,8 @@ class Participant:
         self._digests = RangeDigests(devices)
         self.tick, self.stop = self._digests.tick, self._digests.stop
         self._instances: dict[int, tuple[Partition, int]] = {}
+        self._damaged: dict[int, tuple[int, str]] = {}
+        """By partition, the instance in which the running comparison has found damage."""
         self._serial = devices.clock.wall_ms() << 16
         calls.serve(DIGEST, _RANGE, self._digest, TEXT, U64, _DIGEST, needs=NEEDS)
         calls.serve(VERDICT, _VERDICT, self._follow, needs=NEEDS)
@@ -84,6 +86,8 @@ class Participant:
 
         def done(digest: RangeDigest) -> None:
             detail = without_advice(digest.detail.decode(errors="ignore")).encode()
+            if digest.status == wire.DAMAGED:
+                self._damaged[asked.partition] = instance, detail.decode()
             tell((0, self.release, instance, tuple(digest._replace(detail=detail))))
 
         if repair := self._repairs.progress_of(partition):
@@ -110,4 +114,14 @@ class Participant:
                 return
             why, differs = verdict.detail.decode(errors="replace"), verdict.status == wire.DIFFERS
             self._repairs.replace(partition, verdict.sources, why, differs=differs)
+        instance, damage = self._damaged.pop(number, (0, ""))
+        is_alone = damage and not self._repairs.has_peers(number)
+        if is_alone and partition is not None and instance == self._instance_of(partition):
+            self._rebuild(partition, damage)
         tell((0,))
+
+    def _rebuild(self, partition: Partition, damage: str) -> None:
+        """An only replica is rebuilt from its snapshot, or else reports the damage itself."""
+        self.unresolved.discard(partition.partition_id)
+        if not (partition.broken or partition.damage):
+            partition.stop_damaged(damage)

@@ -54,6 +54,8 @@ UNSTORED_BYTES_MAX = 8 << 20
 """Limit of applied changes kept in memory; a `StorePace` lowers it where storing them is slow."""
 LONG_STORE_BYTES = 10 << 20
 """More changes, which only a large entry leaves, are stored with rests."""
+UNSTORABLE_BYTES_MAX: Final = 64 << 20
+"""Of changes that a degraded replica keeps in memory, because damage prevents their store."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
 """After so many bytes of entries, what they left in the context becomes rows, which count."""
 _STEP_BYTES: Final = 128 << 10
@@ -147,6 +149,7 @@ class Replica:
         self.notifier: Notifier = cast("Context", machine.context).notifier
         self._usable = True
         self.damage_at_start = ""
+        self.is_unstorable = False
         self.is_degraded = False
         """Whether it runs on a damaged state; see `cluster/upkeep/degrading.py`."""
         self.failure: Failure | None = None
@@ -191,7 +194,7 @@ class Replica:
 
     @property
     def has_long_store(self) -> bool:
-        return self._changes.nbytes > LONG_STORE_BYTES
+        return self._changes.nbytes > LONG_STORE_BYTES and not self.is_unstorable
 
     @property
     def stamp_ms(self) -> int:
@@ -380,6 +383,8 @@ class Replica:
         assert self._usable, "this replica stopped at an error: open it again"
         if self.stored_index == self._machine.applied_index:
             return
+        if self.is_unstorable and self.unstored_bytes <= UNSTORABLE_BYTES_MAX:
+            return
         self._finish()
         self._usable = False
         try:
@@ -402,7 +407,13 @@ class Replica:
             self._usable = True
             raise
         except Exception as error:
-            self._fail_to_store(error)
+            if self.is_unstorable or not (self.is_degraded and isinstance(error, CorruptState)):
+                self._fail_to_store(error)
+            logger.error("changes stay in memory and in the log, since they meet damage: %s", error)
+            self._changes.move_to(self._begin_read())
+            self._usable = self.is_unstorable = True
+            return
+        self.is_unstorable = False
         self.stored_index = self._machine.applied_index
         self.meter.stored(self.stored_index)
         self.uncheckpointed_bytes += nbytes

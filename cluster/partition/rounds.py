@@ -21,8 +21,9 @@ if TYPE_CHECKING:
     from cluster.partition.replica import Replica
     from cluster.partition.space_admission import SpaceAdmission
     from cluster.partition.waiting_commands import WaitingCommands
+    from cluster.primitives.view import Result
     from cluster.raft.group import RaftGroup
-    from cluster.state.commands import Command, Result
+    from cluster.state.commands import Command
     from cluster.state.store import ReadTransaction
     from cluster.util.clock import Clock
 

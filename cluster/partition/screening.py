@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.reads import DAMAGED_ROW
+from cluster.partition.replica import UNSTORABLE_BYTES_MAX
 from cluster.primitives.redis.rounds import EFFECTS
 from cluster.primitives.table import new_machine
 from cluster.state.commands import encode_entry
@@ -21,7 +22,8 @@ if TYPE_CHECKING:
     from cluster.partition.reads import Waiter
     from cluster.partition.replica import Replica
     from cluster.partition.waiting_commands import Batch
-    from cluster.state.commands import Command, Result
+    from cluster.primitives.view import Result
+    from cluster.state.commands import Command
 
 _SEARCHES_MAX: Final = 8
 _BUSY: Final[Result] = (int(Reason.SHARD_BUSY),)
@@ -63,6 +65,8 @@ class Screening:
 
     def _fails(self, commands: list[Command]) -> bool:
         replica = self._replica
+        if replica.is_unstorable and replica.unstored_bytes > UNSTORABLE_BYTES_MAX // 2:
+            return True
         machine = new_machine(partition=self._partition, partition_count=replica.partition_count)
         payload = encode_entry(self._stamp_ms, commands)
         try:

@@ -158,8 +158,10 @@ class NodeCopies:
         if wal.last_batch < marked_batch(node.path):
             self._warn(
                 f"the log of {node.path} has lost its end: acknowledged writes are missing unless"
-                " another directory has them"
+                " another directory has them. Its states may have some, which --salvage saves"
             )
+            if self._may_salvage and len(self._nodes) == 1:
+                return
         for number in node.partitions:
             try:
                 if number in repairing:

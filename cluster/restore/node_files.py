@@ -17,6 +17,7 @@ from cluster.control.document import Document, founding_document
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS, FIRST
 from cluster.storage.files import LOCK_NAME, Bytes, DiskFile, File
+from cluster.storage.log_marks import marked_batch
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
@@ -87,12 +88,15 @@ class NodeFiles:
     def readable_log(self) -> tuple[Wal | None, str]:
         """The log up to its first damage, and what that is."""
         try:
-            return self.open_log(), ""
+            wal = self.open_log()
         except BackupError as error:
             with suppress(BackupError):
                 if isinstance(damage := error.__cause__, WalDamaged):
                     return self.open_log((damage.file, damage.offset)), str(error)
             return None, str(error)
+        return wal, f"the log of {self.path} has lost its end" * (
+            wal.last_batch < marked_batch(self.path)
+        )
 
     def open_log(self, end: tuple[str, int] | None = None) -> Wal:
         """Reads all of it, or up to a file and an offset. Raises BackupError."""

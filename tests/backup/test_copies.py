@@ -159,6 +159,34 @@ async def test_a_replaced_disk_does_not_get_the_damage_of_its_leader(tmp_path, i
             assert txn.get(Table.KV, b"default\0contract").endswith(COLD)
 
 
+@pytest.mark.nightly
+async def test_acknowledged_writes_that_cannot_be_stored_are_still_served(tmp_path):
+    async with cluster_of(tmp_path, partition_count=1) as node:
+        async with node.client() as client:
+            await client.queue.enqueue("jobs", COLD)
+        await node.compact()
+        await damage(node, 1, folders=["state", "snapshots"])
+        async with node.client(**PATIENT) as client:
+            await client.kv.incr("visits")
+            await client.queue.enqueue("jobs", b"beside it")
+        for count in (2, 3):
+            await until(lambda: node.groups(1)[0].replica.is_unstorable)
+            async with node.client(**PATIENT) as client:
+                assert (await client.kv.incr("visits")).value == count
+            await node.kill()
+            await node.start()
+
+
+async def test_verify_makes_a_single_node_rebuild_its_state(tmp_path):
+    async with cluster_of(tmp_path, partition_count=1) as node:
+        await node.put(VALUES)
+        await damage(node, 1)
+        damaged = node.groups(1)[0]
+        await node.flo("cluster", "verify")
+        await until(lambda: node.groups(1)[0] is not damaged and node.leader(0))
+        assert (await node.flo("cluster", "verify")).exit_code == 0
+
+
 async def test_a_backup_takes_the_one_replica_that_is_intact(tmp_path):
     async with cluster_of(tmp_path, 3, partition_count=1) as cluster:
         await _fill(cluster)

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from cluster.state.checksum import seal
 from cluster.state.store import Table
 from flo._backup import checking
 from flo._backup.manifests import read_manifest
@@ -263,7 +264,7 @@ async def test_replay_finds_a_follower_whose_state_differs_from_its_leaders(tmp_
             """After the snapshot and on all nodes, since the one that gave it may lead by now."""
             for replica in replicas:
                 with replica._store.write() as txn:
-                    txn.put(Table.KV, b"\xff stray", b"")
+                    txn.put(Table.KV, b"\xff stray", seal(b"\xff stray", bytes(32)))
             # A replica sees the stray row once it has stored a change of its own.
             before = max(each.applied_index for each in replicas)
             await cluster.put({"late": IN_LOG})

@@ -114,12 +114,16 @@ def _has(folder, text):
     return any(text in each.read_bytes() for each in folder.rglob("*.snapshot"))
 
 
-async def test_a_damaged_log_is_read_up_to_its_damage(tmp_path):
+@pytest.mark.parametrize("harm", ["flipped", "truncated"])
+async def test_a_damaged_log_is_read_up_to_its_damage(tmp_path, harm):
     async with cluster_of(tmp_path, partition_count=1) as node:
         for value in (b"before it", COLD, b"after it"):
             await node.put({value.decode(): b"x"})
     source = node.settings[1]["data_dir"]
-    flip(source / "wal")
+    if harm == "flipped":
+        flip(source / "wal")
+    for file in source.glob("wal/*.segment"):
+        file.write_bytes(file.read_bytes().partition(COLD)[0])
     flo_json("restore", source, "--salvage", "--data-dir", tmp_path / "whole")
     assert _has(tmp_path / "whole", b"after it")
     shutil.rmtree(source / "state")

@@ -120,7 +120,7 @@ class Replayer:
 
     def _name(self, command: DecodedCommand) -> str:
         what = operation_name(command[0])
-        names = [each[:200] for each in command[4:6] if isinstance(each, bytes)]
+        names = [each[:200] for each in list(command)[4:6] if isinstance(each, bytes)]
         if len(names) == 2:
             what = named(f"{what} of", b"\x00".join(names))
         return f"{what} in log entry {self.machine.applied_index + 1}"

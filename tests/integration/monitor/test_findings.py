@@ -365,6 +365,19 @@ async def test_engine_failing(one: Watched, monkeypatch: pytest.MonkeyPatch) -> 
     assert (await one.scrape()).sum("flo_engine_down") == 0
 
 
+async def test_data_damaged(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
+    await one.start(1)
+    async with one.client() as client:
+        await client.kv.put("key", "value")
+    monkeypatch.setattr(one.running[1]._parts.compaction, "_notice_damage", lambda: None)
+    monkeypatch.setattr(one.running[1]._parts.compaction, "cannot_rebuild", lambda _: True)
+    one.running[1].partitions[0].stop_damaged("for this test")
+    async with one.finding("data_damaged", "has damaged data in partition 0") as found:
+        assert "--salvage" in found["advice"]
+        await one.stop(1)
+        await one.start(1)
+
+
 async def test_replica_stopped(one: Watched, caplog: pytest.LogCaptureFixture) -> None:
     value = b"a value to be damaged"
     await one.start(1)
