@@ -105,7 +105,7 @@ def degraded(known: Known) -> list[Trouble]:
     return [
         Trouble(
             f"node {each.node} has damaged data in {listed('partition', each.vitals.degraded)} and"
-            " no intact copy: requests that need it fail, and so do backups",
+            " no intact copy: requests that need it fail, and so do full backups",
             f"check the disk of node {each.node}, whose log names the damage; {SALVAGE}",
             (each.node,),
         )

@@ -283,9 +283,9 @@ class LmdbStore:
         try:
             with self.read_ahead.sequential():
                 self._env.copyfd(descriptor, compact=True)
-        except lmdb.IncompatibleError as error:
+        except lmdb.IncompatibleError as leak:
             self._trust.disown()
-            raise CorruptState("the used and the free pages do not add up") from error
+            raise CorruptState("the used and the free pages do not add up") from leak
         except lmdb.Error as error:
             self.note_damage(error)
             code = errno.ENOSPC if means_full(error, self.path) else errno.EIO

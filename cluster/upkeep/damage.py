@@ -73,7 +73,8 @@ class RepairAdvice:
         others = stored or Others(self._config.replication > 1, self._config.replication > 2)
         if not others.have_data:
             lines.append(
-                "No other node has its data: put an intact copy of the damaged file back, or make"
+                "No other node has its data: put an intact copy of the damaged file back, save what"
+                " is readable with `flo restore --salvage`, or make"
                 f" a new cluster from what is left here, or from a backup: {_RESTORE}"
             )
         elif not others.have_majority:

@@ -47,6 +47,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a replica stopped because of damage, or at an entry that it cannot apply"
           description: "Run `flo doctor`. To do: `flo doctor` names the cause, and what helps."
+      - alert: FloDataDamaged
+        expr: max by (job, code) (flo_findings{code="data_damaged"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a partition has damaged rows and no intact copy, and serves only its other rows"
+          description: "Run `flo doctor`. To do: restore a backup, or stop the nodes and save all readable data with `flo restore DIR... --salvage --data-dir NEW`."
       - alert: FloDiskFull
         expr: max by (job, code) (flo_findings{code="disk_full"}) > 0
         for: 1m

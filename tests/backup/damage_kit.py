@@ -1,5 +1,7 @@
-"""Damages the files of stopped nodes."""
+"""Damages the files of nodes."""
 
+import os
+import re
 from contextlib import contextmanager
 
 import pytest
@@ -13,16 +15,19 @@ def flip(folder, text=COLD):
     """Flips the last bit of a text wherever it is in the files below a folder."""
     files = [each for each in folder.rglob("*") if each.is_file() and text in each.read_bytes()]
     for file in files:
-        file.write_bytes(file.read_bytes().replace(text, text[:-1] + bytes([text[-1] ^ 1])))
+        with file.open("r+b") as opened:
+            for found in re.finditer(re.escape(text), opened.read()):
+                os.pwrite(opened.fileno(), bytes([text[-1] ^ 1]), found.end() - 1)
     assert files
 
 
-async def damage(cluster, *nodes, folders=("state",), text=COLD):
+async def damage(cluster, *nodes, folders=("state",)):
+    """After a restart, which stores everything, and would find the damage of a small state."""
     await cluster.kill(*nodes)
+    await cluster.start(*nodes)
     for node in nodes:
         for name in folders:
-            flip(cluster.settings[node]["data_dir"] / name, text)
-    await cluster.start(*nodes)
+            flip(cluster.settings[node]["data_dir"] / name)
     await cluster.led()
 
 

@@ -28,6 +28,11 @@ async def _fill(cluster):
     await cluster.compact()
 
 
+def _pause_compaction(monkeypatch):
+    """A snapshot would find the damage before the client does."""
+    monkeypatch.setattr("cluster.upkeep.compaction.Compaction._bound_log", lambda _: None)
+
+
 async def _refused(call):
     with pytest.raises(FloError, match="data that is damaged"):
         await call
@@ -84,9 +89,12 @@ async def test_scrubbing_repairs_either_file_of_a_single_node(tmp_path, monkeypa
     ("count", "first"),
     [(1, "write"), *(pytest.param(n, "read", marks=pytest.mark.nightly) for n in (1, 3))],
 )
-async def test_without_an_intact_copy_the_other_rows_are_served(tmp_path, count, first):
+async def test_without_an_intact_copy_the_other_rows_are_served(
+    tmp_path, caplog, monkeypatch, count, first
+):
     async with cluster_of(tmp_path, count, partition_count=1) as cluster:
         await _fill(cluster)
+        _pause_compaction(monkeypatch)
         folders = ["state"] + ["snapshots"] * (count == 1)
         await damage(cluster, *cluster.settings, folders=folders)
         for start in range(2):
@@ -102,10 +110,12 @@ async def test_without_an_intact_copy_the_other_rows_are_served(tmp_path, count,
                 assert (await client.kv.incr("visits")).value == 3 * (start + 1)
                 assert (await client.kv.get("other")).value == b"fine"
             if not start:
+                monkeypatch.undo()
                 await cluster.compact()
                 await cluster.kill()
                 await cluster.start()
         await until(lambda: cluster.running[1]._parts.describe.vitals.degraded == (0,))
+        assert ("withdrew the unanswered" in caplog.text) == (first == "write")
         assert "--salvage" in (await cluster.flo("doctor")).stdout
         ran = await cluster.flo("--timeout", "1s", "backup", "create", tmp_path / "backups")
         assert ran.exit_code
@@ -160,11 +170,12 @@ async def test_a_replaced_disk_does_not_get_the_damage_of_its_leader(tmp_path, i
 
 
 @pytest.mark.nightly
-async def test_acknowledged_writes_that_cannot_be_stored_are_still_served(tmp_path):
+async def test_acknowledged_writes_that_cannot_be_stored_are_still_served(tmp_path, monkeypatch):
     async with cluster_of(tmp_path, partition_count=1) as node:
         async with node.client() as client:
             await client.queue.enqueue("jobs", COLD)
         await node.compact()
+        _pause_compaction(monkeypatch)
         await damage(node, 1, folders=["state", "snapshots"])
         async with node.client(**PATIENT) as client:
             await client.kv.incr("visits")

@@ -187,7 +187,6 @@ def test_a_state_with_every_kind_of_object_stays_usable(tmp_path):
             with States(tmp_path / "work", PARTITIONS) as states:
                 lost = [what for _, what in salvage_backup(states, chain, quiet, lambda _: None)]
                 left = len(_objects(states))
-                print(count - left, lost[:4], len(lost))
                 assert not any(each.startswith("all its data") for each in lost)
                 assert left >= count or not all(each.startswith("internal") for each in lost)
                 states.at_ms += DAY_MS  # Timers and expiries follow the indexes.
