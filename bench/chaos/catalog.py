@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from pathlib import Path
 
+from bench.chaos.backlog_faults import BACKLOG_FAULTS
 from bench.chaos.deploy_faults import DEPLOY_FAULTS
 from bench.chaos.disk_faults import DISK_FAULTS
 from bench.chaos.engine_faults import AHEAD, ENGINE_FAULTS, LEAP
@@ -52,6 +53,7 @@ GROUPS: dict[str, Kinds] = {
     "restart": _of(ENGINE_FAULTS | FAULTS, "restart all in turn", "terminate a node"),
     "members": _of(MEMBER_FAULTS, "remove a dead node", "remove a node", "add a node"),
     "engine": _of(ENGINE_FAULTS, "kill all engines", "kill an engine", "pause an engine"),
+    "backlog": BACKLOG_FAULTS,
     "deploy": DEPLOY_FAULTS,
     "lasting-links": LASTING_LINKS,
     "lasting-disks": LASTING_DISKS,

@@ -172,9 +172,9 @@ def schedule(settings: Settings) -> Iterator[Turn]:
         lasts_s = settings.fault_s[1] if is_harsh else rng.uniform(*settings.fault_s)
         return Turn([name, *second], lasts_s, rng.getrandbits(64), is_harsh)
 
-    # Deploys and lasting conditions would take up most of a short run.
+    # Deploys, backlogs and lasting conditions would take up most of a short run.
     first = rng.sample(harshest, len(harshest))
-    first.sort(key=lambda name: (name in LASTING, name in DEPLOY_FAULTS))
+    first.sort(key=lambda name: (name in LASTING, name in GROUPS["backlog"], name in DEPLOY_FAULTS))
     # No other fault shows what was not synced, and a short run on a busy machine has few rounds.
     first[1:] = sorted(first[1:], key=lambda name: name not in GROUPS["power"])
     for name in first:

@@ -8,9 +8,10 @@ import argparse
 import logging
 import sys
 
-from bench.chaos import defects
+from bench.chaos import defects, volumes
 from cluster.config.node import Limits, NodeConfig
 from cluster.process import run
+from cluster.storage import files
 from cluster.storage.wal_config import WalConfig
 
 _LOG = logging.getLogger("flo.node")
@@ -53,6 +54,7 @@ def main() -> int:
         wal=_WAL,
         **({"join": given.join} if given.join else founding),
     )
+    files.free_bytes = volumes.free_bytes
     return run(config)
 
 

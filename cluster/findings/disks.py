@@ -2,11 +2,20 @@
 
 from collections.abc import Iterable
 
-from cluster.findings.cluster_view import Known, Partition, Vitals
+from cluster.findings.cluster_view import (
+    SPACE_CRITICAL,
+    SPACE_FULL,
+    SPACE_LOW,
+    Known,
+    Partition,
+    Vitals,
+)
 from cluster.findings.rows import Trouble, by_partition, size, span
 
 FULL_WITHIN_S = 86_400
 SLOW_SYNC_S = 0.1
+_NEARLY_USED = ". So little is left that this includes locks and the results of running work"
+_NO_SNAPSHOTS = ", and none for snapshots: only a backup can repair a damaged state"
 
 
 def full(known: Known) -> list[Trouble]:
@@ -23,7 +32,33 @@ def full(known: Known) -> list[Trouble]:
             if each.disk_full
         ]
 
-    return by_partition(known, look)
+    stopped = by_partition(known, look)
+    told = {node for each in stopped for node in each.nodes}
+    return stopped + [
+        Trouble(
+            f"the disk of node {each.node} is at its reserve of {size(each.vitals.reserve_bytes)}:"
+            " a partition refuses new data unless a majority of its replicas has space"
+            + (_NEARLY_USED if each.vitals.space == SPACE_CRITICAL else ""),
+            f"consume or delete data, or free space on the disk of node {each.node}; writes then"
+            " resume automatically",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.space in (SPACE_FULL, SPACE_CRITICAL) and each.node not in told
+    ]
+
+
+def low(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"node {each.node} has space for {size(each.vitals.headroom_bytes)} of new data"
+            + (_NO_SNAPSHOTS if each.vitals.lacks_snapshots else ""),
+            f"consume or delete data, or enlarge the disk of node {each.node}",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.space == SPACE_LOW or each.vitals.lacks_snapshots
+    ]
 
 
 def filling(known: Known) -> list[Trouble]:

@@ -17,7 +17,7 @@ from cluster.findings.access import (
 from cluster.findings.backups import UNFREEZE, frozen, late
 from cluster.findings.cluster_view import Known, Partition
 from cluster.findings.comparison import VERIFY, differing, set_aside
-from cluster.findings.disks import filling, full, no_boot_id, no_room_to_compact, slow_syncs
+from cluster.findings.disks import filling, full, low, no_boot_id, no_room_to_compact, slow_syncs
 from cluster.findings.functions import (
     DEPLOY_OR_CANCEL,
     RENAME,
@@ -131,9 +131,9 @@ TABLE: tuple[Row, ...] = (
     Row(
         "disk_full",
         "critical",
-        "a node has no space for its state or log",
+        "a disk is at its reserve, or has no space for the state or the log",
         full,
-        "free space; the node then resumes automatically",
+        "consume or delete data, or free space; the node then resumes automatically",
         pages=True,
     ),
     Row(
@@ -438,6 +438,13 @@ TABLE: tuple[Row, ...] = (
         f"round trips between two nodes have taken more than {DISTANT_MS} ms for a minute",
         distant,
         "if that is not intended, check the network and the load of the nodes",
+    ),
+    Row(
+        "disk_low",
+        "advisory",
+        "a disk is close to its reserve, or has no space for the snapshots that its node keeps",
+        low,
+        "consume or delete data, or enlarge the disk",
     ),
     Row(
         "no_room_to_compact",

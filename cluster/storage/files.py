@@ -141,7 +141,7 @@ def free_bytes(folder: str | os.PathLike[str]) -> int | None:
         told = os.statvfs(folder)
     except OSError:
         return None
-    return told.f_bavail * told.f_frsize if told.f_blocks else None
+    return told.f_bavail * told.f_frsize if told.f_blocks or told.f_bavail else None
 
 
 def volume_bytes(folder: str | os.PathLike[str]) -> int:

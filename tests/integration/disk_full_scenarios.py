@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from flo import FloClient, FloError, OverloadedError, Reason, UnavailableError
+from tests.integration import backlog_scenarios as backlogs
 from tests.integration.kit import check_replicas_agree, eventually
 from tests.integration.small_disks import (
     LOG_BYTES_MAX,
@@ -175,6 +176,9 @@ CASES: dict[str, tuple[int, Callable[[SmallDiskCluster], Awaitable[None]]]] = {
     "making a snapshot": (1, making_a_snapshot_fills),
     "one of three": (3, one_of_three_is_full),
     "receiving a snapshot": (3, receiving_a_snapshot_fills),
+    "backlogs in turn": (3, backlogs.backlogs_in_turn),
+    "backup while full": (1, backlogs.backup_while_full),
+    "one small volume": (3, backlogs.one_small_volume),
 }
 
 

@@ -67,8 +67,10 @@ class SmallDisk:
 class SmallDiskCluster(LocalCluster):
     """Its nodes have a short log."""
 
+    settings = SETTINGS
+
     def _environment(self, node: int) -> dict[str, str] | None:
-        return {**child_environment(), **SETTINGS}
+        return {**child_environment(), **self.settings}
 
     def put_on_small_disk(self, node: int, part: str, size: str) -> SmallDisk:
         """Stops the node, moves a part of its data, "" for all, and starts it."""

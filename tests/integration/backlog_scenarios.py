@@ -1,0 +1,91 @@
+"""Cases for `disk_full_scenarios` in which the nodes' own data fills their volumes."""
+
+import asyncio
+import sys
+from functools import partial
+from subprocess import PIPE, STDOUT
+
+from bench.chaos.backlog_faults import is_full
+from bench.chaos.backlogs import BACKLOGS, ITEM_BYTES, QueueBacklog
+from bench.chaos.reach import Reach
+from tests.integration.kit import check_replicas_agree, eventually
+from tests.integration.small_disks import PATIENCE_MS, SmallDisk, rows_of
+
+VOLUME_MIB = 64
+
+
+async def flo(*words):
+    command = [sys.executable, "-m", "flo.cli", *map(str, words)]
+    process = await asyncio.create_subprocess_exec(*command, stdout=PIPE, stderr=STDOUT)
+    output, _ = await process.communicate()
+    return process.returncode, output.decode()
+
+
+async def begin_on_small_volumes(cluster, nodes, mebibytes=VOLUME_MIB):
+    """With default settings."""
+    cluster.settings = {}
+    for node in nodes:
+        cluster.stop(node)
+        SmallDisk(cluster.directory / f"node-{node}", f"{mebibytes}m")
+    await asyncio.gather(*[asyncio.to_thread(cluster.start, node) for node in nodes])
+    await cluster.led()
+
+
+async def restart(cluster):
+    for node in cluster.client_ports:
+        cluster.kill(node)
+    await asyncio.gather(*[asyncio.to_thread(cluster.start, n) for n in cluster.client_ports])
+
+
+async def backlogs_in_turn(cluster):
+    await begin_on_small_volumes(cluster, cluster.client_ports)
+    reach = Reach(cluster.endpoints)
+    async with reach.client(PATIENCE_MS) as client:
+        for kind, make in BACKLOGS.items():
+            backlog = make(reach, client)
+            await backlog.fill(partial(is_full, cluster))
+            mebibytes = len(backlog.accepted) * ITEM_BYTES >> 20
+            sys.stderr.write(f"{kind}: {mebibytes} MiB\n")
+            assert mebibytes > VOLUME_MIB // 4
+            await restart(cluster)
+            await backlog.empty(cluster.partitions)
+    await cluster.level()
+    await check_replicas_agree(cluster)
+
+
+async def backup_while_full(cluster):
+    await begin_on_small_volumes(cluster, cluster.client_ports)
+    reach, backup = Reach(cluster.endpoints), cluster.directory / "backup"
+    async with reach.client(PATIENCE_MS) as client:
+        backlog = QueueBacklog(reach, client)
+        await backlog.fill(partial(is_full, cluster))
+        for words in (
+            ("backup", "create", backup, "--endpoint", cluster.endpoints),
+            ("backup", "check", backup),
+        ):
+            code, output = await flo(*words)
+            assert code == 0, output
+        copied = sum(each.stat().st_size for each in backup.rglob("*.snapshot"))
+        assert copied > len(backlog.accepted) * ITEM_BYTES
+
+        async def names_the_queue():
+            output = (await flo("doctor", "--endpoint", cluster.endpoints))[1]
+            return "at its reserve" in output and backlog.name in output
+
+        await eventually("the doctor names the queue", names_the_queue)
+        await backlog.empty(cluster.partitions)
+
+
+async def one_small_volume(cluster):
+    """Node 1 leads at first, and nothing is refused because of it."""
+    await begin_on_small_volumes(cluster, [1])
+
+    async def leads():
+        return any(row["role"] == "leader" for row in rows_of(cluster, 1))
+
+    await eventually("node 1 leads", leads)
+    async with Reach(cluster.endpoints).client(PATIENCE_MS) as client:
+        for number in range((VOLUME_MIB << 20) // ITEM_BYTES):
+            await client.kv.put(f"key-{number}", bytes(ITEM_BYTES))
+    await cluster.says(1, "no space for new data")
+    assert not await leads()
