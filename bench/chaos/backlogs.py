@@ -149,7 +149,7 @@ class RunBacklog(Backlog):
         self._job = job
 
     async def _add(self, producer: FloClient, number: int, item: str) -> Outcome:
-        await producer.runs.start(self._job, item)
+        await producer.start(self._job, item)
         return Outcome.OK
 
     async def _drain(self) -> None:

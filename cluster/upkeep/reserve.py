@@ -55,6 +55,8 @@ class Parts(Protocol):
 
     def state_bytes(self) -> int: ...
 
+    def is_replaceable(self, partition: int) -> bool: ...
+
 
 class Reserve:
     """Call `tick` often."""
@@ -88,8 +90,7 @@ class Reserve:
         pressure = marks.pressure(was_full=self.marks is None or self.pressure in _GROWTH_MAX)
         if pressure != self.pressure:
             self._report(pressure, marks)
-        if self.marks is not None:  # At a start, compaction has yet to say which are kept.
-            self._snapshots.look(marks)
+        self._snapshots.look(marks, self._parts.is_replaceable)
         self.marks, self.pressure = marks, pressure
         self._limit_admission(marks)
         if marks.is_tight or self._limits.is_tight:

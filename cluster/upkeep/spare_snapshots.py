@@ -11,7 +11,7 @@ from cluster.storage.lmdb_store import LmdbStore
 from cluster.upkeep.space import space_of
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from concurrent.futures import Future
 
     from cluster.partition.partition import Partition
@@ -34,7 +34,7 @@ class SpareSnapshots:
         self._checking: tuple[Partition, PinnedState, Future[None]] | None = None
         self._damaged: dict[int, Partition] = {}
 
-    def look(self, marks: "Watermarks") -> None:
+    def look(self, marks: "Watermarks", is_replaceable: "Callable[[int], bool]") -> None:
         if self._checking is not None:
             if not self._checking[2].done():
                 return
@@ -44,9 +44,11 @@ class SpareSnapshots:
                 logger.info("the disk has space again: states keep a snapshot")
                 self._given_up.clear()
             return
-        for number, partition in self._partitions.items():
-            is_kept = partition.snapshots.is_kept and number not in self._given_up
-            if is_kept and not partition.broken and self._damaged.get(number) is not partition:
+        alone = {number for number in self._partitions if not is_replaceable(number)}
+        self._given_up &= alone
+        for number in alone - self._given_up:
+            partition = self._partitions[number]
+            if not partition.broken and self._damaged.get(number) is not partition:
                 needed = space_of(partition).live_bytes + marks.reserve // 4
                 if needed > min(marks.headroom, marks.free - marks.reserve // 2):
                     self._begin_check(partition)

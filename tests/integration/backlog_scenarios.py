@@ -8,6 +8,10 @@ from subprocess import PIPE, STDOUT
 from bench.chaos.backlog_faults import is_full
 from bench.chaos.backlogs import BACKLOGS, ITEM_BYTES, QueueBacklog
 from bench.chaos.reach import Reach
+from bench.harness.isolated_env import installed, run_apart
+from tests.compat.javascript import start_node
+from tests.compat.kit import PROGRAMS
+from tests.compat.redis_apps import PACKAGES
 from tests.integration.kit import check_replicas_agree, eventually
 from tests.integration.small_disks import PATIENCE_MS, SmallDisk, rows_of
 
@@ -89,3 +93,25 @@ async def one_small_volume(cluster):
             await client.kv.put(f"key-{number}", bytes(ITEM_BYTES))
     await cluster.says(1, "no space for new data")
     assert not await leads()
+
+
+async def redis_workers(cluster):
+    """They start when the disk is full."""
+    await begin_on_small_volumes(cluster, [1], 96)
+    celery = partial(run_apart, [installed(*PACKAGES)], str(PROGRAMS / "backlog_celery.py"))
+    reach, port = Reach(cluster.endpoints), str(cluster.client_ports[1])
+    for start in (celery, partial(start_node, PROGRAMS / "backlog_bullmq.cjs")):
+        output, errors = start("fill", port).communicate()
+        assert output.strip(), errors
+        assert int(output) > 50
+        async with reach.client(PATIENCE_MS) as client:
+            rest = QueueBacklog(reach, client)
+            await rest.fill(partial(is_full, cluster))
+            with start("drain", port) as worker:
+                try:
+                    for number in range(int(output)):
+                        line = worker.stdout.readline()
+                        assert line == f"done {number}\n", line or worker.communicate()
+                finally:
+                    worker.kill()
+            await rest.empty(cluster.partitions)

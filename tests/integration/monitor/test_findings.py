@@ -268,6 +268,27 @@ async def test_map_full(one: Watched, fault: pytest.MonkeyPatch) -> None:
             await one.start(1)
 
 
+async def test_disk_low(one: Watched, fault: pytest.MonkeyPatch) -> None:
+    """Then the reserve is reached: the node stays ready, and takes but does not add."""
+    free = [1 << 30]
+    fault.setattr("cluster.storage.files.free_bytes", lambda _: free[0])
+    await one.start(1)
+    await one.ready()
+    async with one.client() as client:
+        await client.queue.enqueue("backlog", b"first")
+        free[0] = 13 << 20
+        async with one.finding("disk_low", "node 1 has space for"):
+            free[0] = 6 << 20
+            async with one.finding("disk_full", "is at its reserve"):
+                with pytest.raises(FloError, match="too full for new data") as refused:
+                    await client.queue.enqueue("backlog", b"second", timeout_ms=1000)
+                assert refused.value.outcome == "not_applied"
+                assert len((await client.queue.dequeue("backlog", 2)).messages) == 1
+                await one.ready()
+                fault.undo()
+        await client.queue.enqueue("backlog", b"third")
+
+
 async def test_disk_filling(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
     free, began = [50 << 30], time.monotonic()
 

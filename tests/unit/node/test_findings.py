@@ -275,6 +275,12 @@ CASES = [
         "largest_data",
         "queue q in namespace a",
     ),
+    (
+        _nodes(vitals=Vitals(space="low", headroom_bytes=5 << 20)),
+        "disk_low",
+        "node 3 has space for 5.0 MiB",
+    ),
+    (_nodes(vitals=Vitals(space="full")), "disk_full", "the disk of node 3 is at its reserve"),
     (_nodes(vitals=Vitals(frozen=(1, 2))), "cluster_frozen", "partitions 1 and 2: frozen"),
     (_nodes(vitals=Vitals(full_maps=(1,))), "map_full", "has outgrown its memory map"),
     (_nodes(vitals=Vitals(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),

@@ -1,0 +1,135 @@
+"""What a leader admits while disks are at their reserve."""
+
+from random import Random
+
+import pytest
+
+from cluster.primitives.growth import DATA, NONE, WORK
+from cluster.primitives.kv.layouts import INCR
+from cluster.state.commands import OPEN_SESSION
+from cluster.storage.wal_config import WalConfig
+from cluster.upkeep.watermarks import Watermarks, fitted
+from flo.wire.status import Reason
+from tests.unit.node.resp_kit import Connection
+from tests.unit.node.small_cluster import SmallCluster
+
+MIB, GIB = 1 << 20, 1 << 30
+
+
+class Results(list):
+    on_result = list.append
+
+
+@pytest.fixture
+def cluster():
+    return SmallCluster(owners=(1,), nodes=(1,), wal_config=WalConfig(segment_bytes=8 * MIB))
+
+
+@pytest.fixture
+def space(cluster):
+    return cluster.nodes[1].partitions[0].space
+
+
+def refusals(client, *commands):
+    return [b"MISCONF not run" in repr(each).encode() for each in client(*commands)]
+
+
+def test_each_command_of_a_pipeline_is_judged_by_itself(cluster, space):
+    client = Connection(cluster)
+    client("SET old 1")
+    space.budget.full[1] = WORK
+    commands = ("SET a 1", "LPUSH l 1", "DEL old", "GET a", "INCR n", "SET lock me NX PX 9000")
+    assert refusals(client, *commands) == [True, True, False, False, True, False]
+    assert client("EXISTS a l n old") == client("EXISTS nothing")
+    space.budget.full[1] = NONE
+    assert refusals(client, "SET lock2 me NX PX 9000", "DEL lock") == [True, False]
+
+
+def test_a_script_is_judged_by_its_effects(cluster, space):
+    client = Connection(cluster)
+    client("RPUSH l 1")
+    space.budget.full[1] = WORK
+    script = ["EVAL", "redis.call('rpop', 'l') return redis.call('incr', 'n')", 0]
+    assert refusals(client, script, script) == [False, True]
+    assert refusals(client, "MULTI", script, "DEL n", "EXEC")[-1]
+    assert client("GET n") == client("ECHO 1")
+
+
+def test_a_consumer_may_record_what_it_has_popped(cluster, space):
+    client, job = Connection(cluster), "x" * 5000
+    client(f"RPUSH l {job}")
+    space.budget.full[1] = WORK
+    record = f"HSET busy job {job}"
+    commands = ("RPOP none", record, "BRPOP l 1", "LPUSH l 1", record, record)
+    assert refusals(client, *commands) == [False, True, False, True, False, True]
+
+
+def test_a_burst_cannot_overrun_the_reserve_between_two_measurements(cluster, space):
+    client, space.budget.left = Connection(cluster), 8000
+    assert [refusals(client, f"SET k {'x' * 5000}") for _ in range(2)] == [[False], [True]]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_write_that_was_admitted_is_never_refused_when_it_is_repeated(cluster, space, seed):
+    rng, partition = Random(seed), cluster.nodes[1].partitions[0]
+
+    def submit(*command):
+        partition.submit(command, 10, results := Results())
+        cluster.nodes[1].turns.request(partition)
+        return results
+
+    opened = submit(OPEN_SESSION, 0, 0, 0, 7)
+    cluster.settle()
+    admitted, sent = {}, []
+    for step in range(200):
+        is_full, sequence = rng.random() < 0.7, 1 + step // 4 + rng.randrange(3)
+        space.budget.full = {1: WORK} if is_full else {}
+        partition.is_held = rng.random() < 0.5
+        results = submit(INCR, opened[0][1], sequence, 0, b"ns", b"n", 1)
+        if not is_full:
+            admitted.setdefault(sequence, results)
+        sent.append((sequence, results, admitted.get(sequence)))
+        if rng.random() < 0.5:
+            cluster.settle()
+    partition.is_held = False
+    cluster.tick()
+    for sequence, results, first in sent:
+        if first is not None:
+            assert results == first
+            assert results[0][0] == 0
+        elif sequence not in admitted:
+            assert results[0][0] == Reason.WRITES_STOPPED
+
+
+@pytest.mark.parametrize(
+    ("full", "linked", "expected"),
+    [
+        ({2: NONE}, {2, 3}, DATA),
+        ({1: NONE}, {2, 3}, DATA),
+        ({2: WORK, 3: NONE}, {2, 3}, WORK),
+        ({2: WORK}, {2}, WORK),
+    ],
+)
+def test_a_majority_with_space_admits_everything(space, full, linked, expected):
+    space.group.members.voters, space.group.members.linked = (1, 2, 3), linked
+    space.budget.full = full
+    assert space.growth_max() == expected
+
+
+@pytest.mark.parametrize(
+    ("volume", "free", "data", "expected"),
+    [
+        (100 * MIB, 90 * MIB, 0, ""),
+        (100 * MIB, 38 * MIB, 52 * MIB, "low"),
+        (100 * MIB, 25 * MIB, 65 * MIB, "full"),
+        (100 * MIB, 2 * MIB, 88 * MIB, "critical"),
+        (500 * GIB, 25 * GIB, GIB, ""),
+        (500 * GIB, GIB // 2, 10 * MIB, ""),
+        (500 * GIB, 50 * GIB, 450 * GIB, "low"),
+        (500 * GIB, GIB, 499 * GIB, "full"),
+    ],
+)
+def test_watermarks_fit_small_volumes_and_shared_disks(volume, free, data, expected):
+    segment = fitted(WalConfig(), volume).segment_bytes
+    marks = Watermarks(free, data, 2 * segment, segment, 256 * MIB)
+    assert marks.pressure(was_full=False) == expected
