@@ -201,6 +201,12 @@ class DiskFile:
     def size(self) -> int:
         return os.fstat(self._descriptor).st_size
 
+    def shorten(self, nbytes: int) -> None:
+        """Cuts off what lies beyond this size, durably."""
+        if self.size() > nbytes:
+            os.ftruncate(self._descriptor, nbytes)
+            self.sync()
+
     def sync(self) -> None:
         if self._descriptor < 0:  # the only call here that would raise ValueError instead
             raise OSError(errno.EBADF, os.strerror(errno.EBADF))

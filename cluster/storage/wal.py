@@ -16,7 +16,7 @@ from cluster.storage.wal_buffer import LogBuffer, Position, SyncTicket
 from cluster.storage.wal_errors import WalDamaged, WalFull
 from cluster.storage.wal_format import BATCH_HEADER, UNFINISHED_SUFFIX, segment_name
 from cluster.storage.wal_reader import LogReader
-from cluster.storage.wal_recovery import check_end, recover, settle_tail
+from cluster.storage.wal_recovery import check_end, recover, settle_tail, trim_unused
 from cluster.storage.wal_replay import Replay
 from cluster.storage.wal_segments import SegmentPool
 from cluster.storage.wal_writer import SegmentWriter
@@ -322,6 +322,8 @@ class Wal:
                     *(self._where, segment_name(recovered.torn.sequence), recovered.torn.offset),
                 )
         settle_tail(storage, recovered, config)
+        if self._marks is not None and self._marks.sequence < recovered.tail.sequence:
+            trim_unused(storage, recovered, config)  # No mark has the size of these segments.
         for name in storage.list():
             if name.endswith(UNFINISHED_SUFFIX):
                 storage.remove(name)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
+from cluster.storage.files import DiskFile
 from cluster.storage.records import BadRecord
 from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import (
@@ -114,6 +115,17 @@ def check_end(storage: Storage, recovered: Recovered, marks: LogMarks) -> None:
     if marks.reported_batch:
         reason = f"it has lost batch {marks.reported_batch}, which another node knows to be synced"
         raise WalDamaged(last, tail.end, reason)
+
+
+def trim_unused(storage: Storage, recovered: Recovered, config: WalConfig) -> None:
+    """Frees the unwritten ends of oversized segments. On a small volume that an earlier release has
+    filled, the states need this space before any segment can be released."""
+    ends = {recovered.tail.sequence: recovered.tail.end} | dict.fromkeys(recovered.spares, 0)
+    for sequence, end in ends.items():
+        file = storage.open(segment_name(sequence))
+        if isinstance(file, DiskFile):
+            file.shorten(end + config.segment_bytes)
+        file.close()
 
 
 def settle_tail(storage: Storage, recovered: Recovered, config: WalConfig) -> None:

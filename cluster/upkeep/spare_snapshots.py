@@ -7,6 +7,7 @@ rows were checked.
 import logging
 from typing import TYPE_CHECKING
 
+from cluster.control.topology import CONTROL
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.upkeep.space import space_of
 
@@ -45,6 +46,12 @@ class SpareSnapshots:
                 self._given_up.clear()
             return
         alone = {number for number in self._partitions if not is_replaceable(number)}
+        control = self._partitions.get(CONTROL)
+        if (
+            control is not None
+            and 3 * space_of(control).live_bytes < marks.free - marks.reserve // 4
+        ):
+            alone.discard(CONTROL)  # It is small, and may use the reserve.
         self._given_up &= alone
         for number in alone - self._given_up:
             partition = self._partitions[number]

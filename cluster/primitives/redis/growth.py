@@ -52,7 +52,7 @@ NOT_ADDING: Final = TAKES | _names(
 _UNACKED: Final = (b"unacked", b"unacked_index")
 """Celery writes a message there after it has popped it: a refusal would lose the message."""
 _OF_WORKERS: Final = re.compile(
-    rb"_kombu\.binding\.|\.pidbox|celery-task(set)?-meta-|:stalled(-check)?$|^rq:worker"
+    rb"_kombu\.binding|\.pidbox|celery-task(set)?-meta-|:stalled(-check)?$|^rq:worker"
     rb"|:__heartbeats__$"
 )
 """Keys that the workers of Celery, BullMQ, RQ and Dramatiq write apart from a take."""

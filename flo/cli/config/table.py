@@ -373,7 +373,8 @@ _WAL = (
         "segment_bytes",
         Kind.BYTES,
         32 * _MIB,
-        "Size of a new log segment. Larger ones mean fewer switches, and more to read at a start.",
+        "Size of a new log segment. Larger ones mean fewer switches, and more to read at a start."
+        " The default shrinks on a volume below 2 GiB.",
         least=8 * _MIB,
         most=1 << 30,
     ),

@@ -31,7 +31,12 @@ def space(cluster):
 
 
 def refusals(client, *commands):
-    return [b"MISCONF not run" in repr(each).encode() for each in client(*commands)]
+    """Sends them as a pipeline."""
+    client.replies.clear()
+    for command in commands:
+        client.send(command)
+    client.cluster.settle()
+    return ["MISCONF not run" in repr(each) for each in client.replies]
 
 
 def test_each_command_of_a_pipeline_is_judged_by_itself(cluster, space):
@@ -60,8 +65,8 @@ def test_a_consumer_may_record_what_it_has_popped(cluster, space):
     client(f"RPUSH l {job}")
     space.budget.full[1] = WORK
     record = f"HSET busy job {job}"
-    commands = ("RPOP none", record, "BRPOP l 1", "LPUSH l 1", record, record)
-    assert refusals(client, *commands) == [False, True, False, True, False, True]
+    assert refusals(client, "RPOP none", record, "BRPOP l 1") == [False, True, False]
+    assert refusals(client, "LPUSH l 1", record, record) == [True, False, True]
 
 
 def test_a_burst_cannot_overrun_the_reserve_between_two_measurements(cluster, space):

@@ -1,6 +1,7 @@
 """Free pages go back to the file system, and no version that is in use loses one."""
 
 import shutil
+from dataclasses import replace
 from hashlib import blake2b
 from random import Random
 
@@ -10,12 +11,17 @@ from cluster.primitives.checking import checked_rows
 from cluster.state.checksum import seal
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
+from cluster.storage.files import DiskStorage
 from cluster.storage.lmdb_store import LmdbStore, read_copy
+from cluster.storage.log_marks import open_marks
+from cluster.storage.records import HardState
+from cluster.storage.wal import Wal
+from cluster.storage.wal_config import WalConfig
 from tests.support.systems import linux_only
 
 
 def opened(path):
-    return LmdbStore(path, map_bytes=1 << 28, boot_id="boot")
+    return LmdbStore(path, boot_id="boot")
 
 
 @pytest.fixture
@@ -95,3 +101,19 @@ def test_a_damaged_state_is_not_offered(store):
         file.seek(data.read_bytes().index(max(rows.values(), key=len)) + 100)
         file.write(b"damage")
     assert isinstance(store.pin().measure().exception(), CorruptState)
+
+
+def test_the_first_start_with_smaller_segments_frees_the_end_of_the_log(tmp_path):
+    large = WalConfig(segment_bytes=1 << 20, batch_bytes_max=4096, groups_max=2)
+    small = replace(large, segment_bytes=8192)
+    for term, config in enumerate((large, small, small)):
+        storage = DiskStorage(str(tmp_path / "wal"))
+        marks = None if config is large else open_marks(tmp_path)
+        wal = Wal.open(storage, config, marks=marks)
+        assert wal.group(0).hard_state.term == term
+        wal.group(0).set_hard_state(HardState(term + 1, 0, 0))
+        wal.sync_now()
+        wal.prepare_next_segment()
+        for each in filter(None, (wal, storage, marks)):
+            each.close()
+    assert sum(each.stat().st_size for each in tmp_path.rglob("*.segment")) < 3 * 8192
