@@ -300,6 +300,8 @@ class NodeCore:
         except InvariantBrokenError as error:
             raise StartError(f"the data in {config.data_dir} cannot be used: {error}") from error
         self._parts.keep_reserve()
+        self._network.memory = self.router.admission.memory
+        self._network.memory.spill_folder = config.data_dir
         self._network.on_part = self._parts.dispatcher.note_transfer
         self._follow_members(topology, handler)
         self._watch(topology, handler)

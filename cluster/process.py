@@ -15,6 +15,7 @@ from cluster.engine.host.child import ChildEngine
 from cluster.errors import NodeFailedError, NodeRemovedError, StartError
 from cluster.node import NodeCore
 from cluster.util.log_lines import is_json, log_to_stderr
+from cluster.util.system_memory import anonymous_bytes, memory_bytes
 from flo._util.display import escaped
 from flo._util.shutdown import StopSignals
 from flo._util.stdio import ignore_write_errors
@@ -82,6 +83,8 @@ async def _run(
     node.open()
     signals.tell(lambda: _call_soon(loop, lambda: end(None)))
     await node.start()
+    ceiling = config.limits.memory_ceiling(memory_bytes())
+    node.router.admission.memory.is_exhausted = lambda: anonymous_bytes() > ceiling
     # Objects that exist now live as long as the node, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()

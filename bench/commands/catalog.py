@@ -11,6 +11,7 @@ from bench.commands.ironflow import ironflow
 from bench.commands.libraries import libraries
 from bench.commands.liveness import liveness
 from bench.commands.members import members, rolling
+from bench.commands.memory import memory
 from bench.commands.peers import peers
 from bench.commands.processes import processes
 from bench.commands.projections import projections
@@ -28,6 +29,7 @@ COMMANDS = {
         *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
         *(liveness, backup, storage, idle, client_cost, queue_length, scaling, processes),
         libraries,
+        memory,
         collections,
         redis_failover,
     )

@@ -27,6 +27,7 @@ from cluster.util.addresses import (
     parse_address,
 )
 from cluster.util.listening import listen, stop_listening
+from cluster.util.system_memory import memory_bytes
 
 logger = logging.getLogger("flo.node")
 
@@ -83,9 +84,10 @@ def open_directory(config: NodeConfig) -> tuple[NodeConfig, DataDirectory]:
 
 
 def _with_own_share(config: NodeConfig) -> NodeConfig:
-    if config.member_count == 1:
-        return config
-    return replace(config, limits=config.limits.share(config.member_count, config.wal))
+    limits = config.limits.within(memory_bytes())
+    if config.member_count > 1:
+        limits = limits.share(config.member_count, config.wal)
+    return config if limits == config.limits else replace(config, limits=limits)
 
 
 def settled(config: NodeConfig) -> tuple[NodeConfig, bool]:

@@ -221,7 +221,7 @@ class Assembly:
     def _serve(self) -> Admission:
         """Creates what runs requests, for this node's clients and for other nodes."""
         config, devices = self._config, self._devices
-        admission = Admission(config.limits, gate_of(config, devices.clock))
+        admission = Admission(config.limits, gate_of(config, devices.clock), self._maker.memory)
         self.forwarding = Forwarding(
             devices.network,
             self.groups,

@@ -12,6 +12,7 @@ from cluster.raft.election_log import ElectionLog
 from cluster.raft.group import RaftGroup
 from cluster.storage.missing_store import MissingStore
 from cluster.util.byte_budget import Room
+from cluster.util.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
     from cluster.config.limits import Limits
@@ -45,6 +46,7 @@ class PartitionMaker:
         self._transfer_config = transfer_config
         self._transaction_budget = Budget()
         self.commands_room = Room(limits.calls_bytes_max)
+        self.memory = MemoryBudget(limits.answers_bytes_max)
         self.election_log = ElectionLog(devices.clock)
 
     def make(self, number: int) -> Partition:
@@ -84,6 +86,7 @@ class PartitionMaker:
             transfer_config=self._transfer_config,
             room=self.commands_room,
             transaction_budget=self._transaction_budget,
+            memory=self.memory,
         )
         if damage is not None:
             group.members.named_from = 0  # It is stopped, and no new copy.

@@ -8,6 +8,9 @@ from typing import TYPE_CHECKING, Final
 from cluster.doors.given import Given, give_back, is_repeatable
 from cluster.doors.presence import Presence
 from cluster.gate.refusals import ANSWER_UNUSABLE, UNREAD_FULL
+from cluster.util.byte_budget import LARGE_BYTES
+from cluster.util.memory_budget import LARGE_ANSWER_BYTES
+from cluster.util.spill import spill
 from flo.wire.messages import core as wire
 from flo.wire.messages.access import Auth
 from flo.wire.messages.core import CancelWait
@@ -31,9 +34,8 @@ logger = logging.getLogger("flo.gateway")
 _PROGRESS_BYTES: Final = 64 << 10
 """A client that reads less than this within the stall time is disconnected."""
 
-LARGE_ANSWER_BYTES: Final = 8 << 20
-"""Only Redis data makes longer answers. While a client has one to read, its unread bytes count in
-the node's budget for large items."""
+_SHORT_BYTES: Final = 16 << 10
+"""Each client may leave so much unread, whatever the others do."""
 
 _SMALL: Final = frozenset((wire.Pong, wire.Done))
 """Short answers that the node gives itself; they are never refused."""
@@ -104,6 +106,7 @@ class ClientAnswers:
         "_gateway",
         "_given",
         "_is_large",
+        "_long_writes",
         "_made_bytes",
         "_on_flush",
         "_on_stall",
@@ -153,6 +156,8 @@ class ClientAnswers:
         """Unread bytes as last reported to the gateway: unwritten answers, and written but unsent
         ones."""
         self._is_large = False
+        self._long_writes: list[tuple[int, int]] = []
+        """Where they begin and end. The transport frees each only after its last byte."""
         self._flush_scheduled = False
         self._stall_timer: asyncio.TimerHandle | None = None
         self._written_bytes = 0
@@ -321,7 +326,9 @@ class ClientAnswers:
             if self._counted_bytes + nbytes > most:
                 return False
         unread = self._unread
-        return unread.taken + nbytes <= unread.bytes_max or self._gateway.has_room(nbytes)
+        if unread.taken + nbytes <= unread.bytes_max or self._gateway.has_room(nbytes):
+            return True
+        return self._counted_bytes + nbytes <= _SHORT_BYTES
 
     def add(self, frame: bytes, *, in_order: bool) -> None:
         """Adds an answer; it is written at the end of the turn, or of the event loop's pass."""
@@ -354,7 +361,7 @@ class ClientAnswers:
             data = b"".join(frames)
             self._written_bytes += len(data)
             self._made_bytes -= len(data)
-            transport.write(data)
+            transport.write(data if len(data) <= LARGE_BYTES else self._note_long(data))
             self.count()
             if self._given.unsure:
                 self._given.written(self._written_bytes)
@@ -364,11 +371,30 @@ class ClientAnswers:
                     self._note_sent()
         self._on_flush()
 
+    def _note_long(self, data: bytes) -> bytes | memoryview:
+        """The reply to a write cannot be refused. Beyond the budget, it waits in a file."""
+        self._long_writes.append((self._written_bytes - len(data), self._written_bytes))
+        unread = self._unread
+        taken = unread.large_taken if self._is_large else unread.taken
+        if taken <= max(unread.bytes_max, self._counted_bytes):
+            return data
+        spilled = spill([data], self._gateway.router.admission.memory.spill_folder)
+        return data if spilled is None else spilled
+
+    def _sent_but_held(self) -> int:
+        sent, writes = self._written_bytes - self._unsent_bytes(), self._long_writes
+        # The transport does not report the sending of its last few bytes.
+        while writes and writes[0][1] <= sent + _PROGRESS_BYTES:
+            del writes[0]
+        return max(0, sent - writes[0][0]) if writes else 0
+
     def count(self) -> bool:
         """Reports the number of unread bytes to the gateway; false if there are none."""
         transport, waits = self._transport, self._made_bytes
         if transport is not None:
             waits += transport.get_write_buffer_size()
+        if self._long_writes:
+            waits += self._sent_but_held()
         if self._is_large:
             self._count_as(waits, is_large=waits > _PROGRESS_BYTES)
         else:

@@ -58,6 +58,7 @@ class TlsTransport(asyncio.BufferedProtocol):
         self._plain: deque[memoryview] | None = None
         """What waits for later passes. Meanwhile the protocol is paused."""
         self._plain_bytes = 0
+        self._awaits_socket = False
         self._is_paused = False
         """As the socket has told."""
 
@@ -91,11 +92,15 @@ class TlsTransport(asyncio.BufferedProtocol):
         self._is_paused = False
         if self._plain is None:
             self._protocol.resume_writing()
+        elif self._awaits_socket:
+            self._awaits_socket = False
+            asyncio.get_running_loop().call_soon(self._next_pass)
 
     def connection_lost(self, exc: Exception | None) -> None:
         # Without this cycle, the memory of TLS is free at once.
         protocol, self._protocol = self._protocol, asyncio.BufferedProtocol()
         protocol.connection_lost(exc)
+        self._plain, self._plain_bytes = None, 0
 
     def _decrypt(self) -> None:
         """Hands on all complete records: at most one read of the socket, and one record."""
@@ -139,7 +144,9 @@ class TlsTransport(asyncio.BufferedProtocol):
         if self._plain is None and len(data) <= _PASS_BYTES:
             self._encrypt(memoryview(data))
             return
-        whole, plain = memoryview(bytes(data)), self._plain
+        whole, plain = memoryview(data), self._plain
+        if not whole.readonly:
+            whole = memoryview(bytes(data))
         if plain is None:
             plain = self._plain = deque()
             asyncio.get_running_loop().call_soon(self._next_pass)
@@ -152,6 +159,8 @@ class TlsTransport(asyncio.BufferedProtocol):
         self._encrypt_waiting(_PASS_BYTES)
         if self._raw.is_closing():
             self._plain, self._plain_bytes = None, 0
+        elif self._plain and self._is_paused:
+            self._awaits_socket = True
         elif self._plain:
             asyncio.get_running_loop().call_soon(self._next_pass)
         else:

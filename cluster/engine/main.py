@@ -58,7 +58,7 @@ def main(argument: str) -> NoReturn:
     log_to_stderr(level=level, as_json=settings["as_json"], member=settings.get("member"))
     faulthandler.enable()
     try:
-        _limit()
+        _limit(settings.get("memory_bytes", MEMORY_BYTES_MAX))
         uvloop.new_event_loop().run_until_complete(_run(settings))
     except BaseException:
         logger.exception("the engine cannot go on")
@@ -79,7 +79,7 @@ def _end_with(parent: int) -> None:
         os._exit(0)
 
 
-def _limit() -> None:
+def _limit(budget_bytes: int = MEMORY_BYTES_MAX) -> None:
     """Where the system does not allow one of these, the engine runs without it."""
     with suppress(OSError):
         os.nice(NICENESS)
@@ -90,7 +90,7 @@ def _limit() -> None:
     with suppress(OSError):
         Path("/proc/self/oom_score_adj").write_text(_OOM_SCORE_ADJ)
     with closing(sqlite3.connect(":memory:")) as db:
-        db.execute(f"PRAGMA hard_heap_limit = {SQL_MEMORY_BYTES_MAX}")
+        db.execute(f"PRAGMA hard_heap_limit = {min(SQL_MEMORY_BYTES_MAX, budget_bytes // 4)}")
 
 
 async def _connected(client: FloClient, parent: int) -> FloClient:

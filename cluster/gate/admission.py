@@ -9,6 +9,7 @@ from cluster.gate.counts import Counts
 from cluster.gate.gate import Gate
 from cluster.gate.large_redis import LargeRedis
 from cluster.util.byte_budget import LARGE_BYTES, Room
+from cluster.util.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
     from flo.wire.status import Refusal
@@ -42,11 +43,15 @@ class Admission:
         "gate",
         "gathered",
         "large_redis",
+        "memory",
         "unread",
         "writes",
     )
 
-    def __init__(self, limits: AdmissionLimits, gate: Gate | None = None) -> None:
+    def __init__(
+        self, limits: AdmissionLimits, gate: Gate | None = None, memory: MemoryBudget | None = None
+    ) -> None:
+        self.memory = memory or MemoryBudget(limits.answers_bytes_max)
         self._calls_max, self._waiting_max = limits.calls_max, limits.waiting_max
         self.gate = gate or Gate()
         """Who gets in at all."""
@@ -56,10 +61,10 @@ class Admission:
         """Blocked calls among them. They may take minutes, so a lower limit leaves room for
         others."""
         self.writes = Room(limits.calls_bytes_max)
-        """Byte budget for arguments of unanswered writes."""
+        """Byte budget for arguments of unanswered writes, and of large reads."""
         self.gathered = Room(limits.answers_bytes_max)
         """Byte budget for results of some partitions, kept until the others have answered."""
-        self.unread = Room(limits.answers_bytes_max)
+        self.unread = self.memory.unread
         """Byte budget for answers that clients have not read."""
         self.large_redis = LargeRedis()
         self.counts = Counts()

@@ -270,6 +270,15 @@ NO_SPACE = (
     b" names the largest queues, streams and namespaces",
 )
 """The result of a command that would use the reserve."""
+MEMORY_FULL = (
+    int(Reason.SHARD_BUSY),
+    b"other large reads have used up the leader's memory budget (memory_bytes_max): try again"
+    b" later, or ask for less at once",
+)
+READ_TOO_LARGE = (
+    int(Reason.SHARD_BUSY),
+    b"this read needs more memory than the leader has left: ask for less at once",
+)
 
 FROZEN = Refusal(
     Reason.WRITES_STOPPED,

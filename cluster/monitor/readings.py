@@ -13,6 +13,7 @@ from cluster.primitives.runs.posts import read_count
 from cluster.primitives.runs.record import COMPLETED
 from cluster.storage.files import free_bytes
 from cluster.upkeep.space import space_of
+from cluster.util.system_memory import anonymous_bytes
 from flo._version import full_version
 from flo.wire.run_terms import RunState
 
@@ -126,7 +127,25 @@ def read_node(sources: "Sources", into: Readings) -> None:
         into.add("flo_backup_last_cut_timestamp_seconds", (), last_cut_ms / 1000)
     if parts.partitions:
         into.add("flo_level", (), min(each.replica.level for each in parts.partitions.values()))
+    _read_memory(sources, into)
     into.add("flo_build_info", (full_version(), build()), 1)
+
+
+def _read_memory(sources: "Sources", into: Readings) -> None:
+    admission = sources.parts.router.admission
+    memory, gathered = admission.memory, admission.gathered
+    uses = {
+        "requests": sources.gateway.intake.held_bytes,
+        "calls": admission.writes.taken + admission.writes.large_taken,
+        "building": memory.claimed + gathered.taken + gathered.large_taken,
+        "sending": memory.sending,
+        "unread": memory.unread.taken + memory.unread.large_taken,
+    }
+    for use, nbytes in uses.items():
+        into.add("flo_memory_used_bytes", (use,), nbytes)
+    into.add("flo_memory_budget_bytes", (), sources.config.limits.memory_bytes_max)
+    into.add("flo_memory_anonymous_bytes", (), anonymous_bytes())
+    into.add("flo_memory_refused_total", (), memory.refused)
 
 
 def read_survey(survey: "Survey", led: set[int], into: Readings) -> None:

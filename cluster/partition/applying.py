@@ -22,6 +22,8 @@ _APPLY_S: Final = 0.02
 """Time limit for applying in one turn: heartbeats and other partitions wait meanwhile."""
 _FIRST_SLICES: Final = 3
 """Longer than that, so that ordinary entries do not rest."""
+LARGE_ENTRY_BYTES = 16 << 20
+"""A node applies and stores one entry at a time whose `Meter` is above this."""
 _AGAIN_S: Final = 0.5
 """Delay before storing is tried again after the disk was full."""
 _MAP_FULL: Final = (
@@ -52,7 +54,11 @@ class Applying:
         replica: "Replica",
         clock: "Clock",
         limits: "Limits",
+        large_entries: list[object] | None = None,
     ) -> None:
+        """`large_entries` is that of the node's `MemoryBudget`."""
+        self._large_entries = [] if large_entries is None else large_entries
+        self._is_large = False
         self._partition_id = partition_id
         self._group = group
         self._log = log
@@ -60,9 +66,7 @@ class Applying:
         self._clock = clock
         self._bytes_max = limits.apply_bytes_per_turn
         self._slices = Slices(clock, _FIRST_SLICES)
-        replica.rests.rest = self._slices.rest
-        self.drop = self._slices.drop
-        """Ends resting work. The replica is unusable then, and its log has the entries."""
+        replica.rests.rest = self._rest
         self._entries: list[Entry] = []
         self._results: list[list[Result]] = []
         self._until = 0.0
@@ -102,9 +106,12 @@ class Applying:
         except StoreFull as error:
             # Nothing was applied; a later tick tries again.
             self._note_full(error)
+            self._end_large()
             return []
         if not is_done:
             return []
+        if self._is_large and not self._replica.has_long_store:
+            self._end_large()
         entries, results, self._entries, self._results = self._entries, self._results, [], []
         if self.disk_full:
             self._note_space()
@@ -115,6 +122,26 @@ class Applying:
             self._replay_end = 0
             self._replica.progress.note_replay(is_on=False)
         return [(entries[place], each) for place, each in enumerate(results)]
+
+    def drop(self) -> None:
+        """Ends resting work. The replica is unusable then, and its log has the entries."""
+        self._slices.drop()
+        self._end_large()
+
+    def _rest(self) -> None:
+        slices = self._slices
+        is_large = self._replica.rests.meter.nbytes > LARGE_ENTRY_BYTES
+        if is_large and not self._is_large and slices.is_inside:
+            self._is_large = True
+            self._large_entries.append(self)
+            while self._large_entries[0] is not self:
+                slices.pause()
+        slices.rest()
+
+    def _end_large(self) -> None:
+        if self._is_large:
+            self._is_large = False
+            self._large_entries.remove(self)
 
     def _take_work(self) -> bool:
         if self._must_wait:
@@ -129,6 +156,7 @@ class Applying:
 
     def _work(self) -> None:
         entries, replica = self._entries, self._replica
+        replica.rests.meter.nbytes = 0 if entries else replica.unstored_bytes
         if self.disk_full or not entries:
             replica.store()
         if entries:

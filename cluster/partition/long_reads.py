@@ -1,14 +1,22 @@
 """Reads that take longer than a slice. Each runs again, in slices, on a copy of the state, so
-entries are applied and stored meanwhile."""
+entries are applied and stored meanwhile. One that outgrows the memory budget is dropped, and begins
+again when there is room: no half-built reply waits for another."""
 
 from __future__ import annotations
 
+from bisect import insort
 from collections import deque
-from typing import TYPE_CHECKING, Final
+from functools import partial
+from typing import TYPE_CHECKING, Final, cast
 
+from cluster.gate.refusals import MEMORY_FULL, READ_TOO_LARGE
 from cluster.partition import slices
 from cluster.partition.slices import Slices
-from cluster.state.rests import Rests
+from cluster.primitives.redis.running import NOT_YET, is_joined
+from cluster.primitives.view import bytes_in
+from cluster.state.rests import Meter, Rests
+from cluster.util import memory_budget
+from flo.wire.messages.redis import REDIS_READ
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -16,9 +24,14 @@ if TYPE_CHECKING:
     from cluster.partition.reads import Waiter
     from cluster.primitives.view import Result
     from cluster.util.clock import Clock
+    from cluster.util.memory_budget import MemoryBudget
 
 _RUNNING_MAX: Final = 4
 """Of a partition. Each has a reply under way, and keeps the store from reusing pages."""
+MEMORY_WAIT_S = 10.0
+"""A read that has found no memory for so long is refused."""
+_RETRIES_MAX: Final = 16
+"""Waiting reads that one turn looks at, besides the oldest."""
 
 
 class IsLongError(Exception):
@@ -44,7 +57,17 @@ class FirstTry:
 
 
 class LongRead:
-    __slots__ = ("args", "by_stamp", "code", "result", "waiter")
+    __slots__ = (
+        "args",
+        "by_stamp",
+        "code",
+        "meter",
+        "reply_bytes",
+        "result",
+        "waiter",
+        "waits_until",
+        "wanted",
+    )
 
     def __init__(self, code: int, args: Sequence[object], waiter: Waiter, by_stamp: bool) -> None:
         self.code = code
@@ -54,57 +77,142 @@ class LongRead:
         """Whether expiry is judged by the applied time."""
         self.result: Result | None = None
         """None if the read needs an entry with the current time."""
+        self.meter = Meter()
+        self.wanted = 0
+        self.reply_bytes = 0
+        """What an earlier try has shown that it needs, to run and for its reply."""
+        self.waits_until = 0.0
+
+
+def is_shared(code: int, args: Sequence[object]) -> bool:
+    """Whether a read has the commands of several clients. If it is large, it gets `NOT_YET`, and
+    they come again one by one: the small ones must not wait with it."""
+    return code == REDIS_READ and is_joined(cast(bytes, args[2]))
 
 
 class LongReads:
     """`run` runs a read, and sets its result."""
 
-    def __init__(self, clock: Clock, run: Callable[[LongRead, Rests], None]) -> None:
+    def __init__(
+        self, clock: Clock, run: Callable[[LongRead, Rests], None], memory: MemoryBudget
+    ) -> None:
         self._clock = clock
         self._run = run
+        self._memory = memory
         self._queued: deque[LongRead] = deque()
         self._running: deque[tuple[LongRead, Slices]] = deque()
+        self._waiting: list[LongRead] = []
+        """For memory. They ask again with every turn, and each tick brings one."""
+        self._retry_at = 0
         self.count = 0
 
+    @property
+    def can_advance(self) -> bool:
+        """Whether another turn would help at once."""
+        return self.count > len(self._waiting) or self._has_overdue()
+
     def add(self, read: LongRead) -> None:
-        self._queued.append(read)
+        if read.reply_bytes:
+            self._wait(read)
+        else:
+            self._queued.append(read)
         self.count += 1
 
     def advance(self, *, may_begin: bool) -> LongRead | None:
         """Runs a slice of one of them; returns that one if it has ended."""
         running = self._running
-        if may_begin and self._queued and len(running) < _RUNNING_MAX:
-            read, work = self._queued.popleft(), Slices(self._clock)
-            running.appendleft((read, work))
-            is_done = work.start(lambda: self._run(read, Rests(work.rest)))
+        begun = self._take_next() if may_begin and len(running) < _RUNNING_MAX else None
+        if begun is not None:
+            begun.meter.nbytes, work = 0, Slices(self._clock)
+            running.appendleft((begun, work))
+            is_done = work.start(partial(self._run, begun, Rests(work.rest, begun.meter)))
+        elif self._has_overdue():
+            self._memory.refused += 1
+            return self._end(self._waiting.pop(0), MEMORY_FULL)
+        elif running:
+            is_done = running[0][1].resume()
         else:
-            is_done = bool(running) and running[0][1].resume()
-        if not is_done:
-            running.rotate(-1)
             return None
-        self.count -= 1
-        return running.popleft()[0]
+        read, work = running.popleft()
+        return self._finish(read) if is_done else self._continue(read, work)
 
     def cancel(self, waiter: Waiter) -> bool:
         """Ends the read of `waiter` without a result; false if it has none here."""
-        for read in self._queued:
-            if read.waiter is waiter:
-                self._queued.remove(read)
-                self.count -= 1
-                return True
         for place, (read, work) in enumerate(self._running):
             if read.waiter is waiter:
                 del self._running[place]
-                self.count -= 1
                 work.drop()
+                self._end(read, None)
+                return True
+        for read in [*self._queued, *self._waiting]:
+            if read.waiter is waiter:
+                if read.waits_until:
+                    self._waiting.remove(read)
+                else:
+                    self._queued.remove(read)
+                self._end(read, None)
                 return True
         return False
 
     def take_all(self) -> list[LongRead]:
         """Ends them without a result."""
-        reads = [read for read, _ in self._running] + list(self._queued)
+        reads = [read for read, _ in self._running] + list(self._queued) + self._waiting
         self._queued.clear()
-        self.count = 0
+        self._waiting = []
         while self._running:
             self._running.pop()[1].drop()
-        return reads
+        return [self._end(read, None) for read in reads]
+
+    def _take_next(self) -> LongRead | None:
+        waiting, memory = self._waiting, self._memory
+        for tries in range(min(len(waiting), 1 + _RETRIES_MAX)):
+            if tries:
+                self._retry_at = 1 + self._retry_at % (len(waiting) - 1)
+            read = waiting[self._retry_at if tries else 0]
+            if not memory.has_room_for_reply(read.reply_bytes):
+                memory.release(read)  # It must not keep others from their turn.
+            elif memory.claim_for_read(read, read.wanted, self._clock.monotonic()):
+                waiting.remove(read)
+                return read
+        return self._queued.popleft() if self._queued else None
+
+    def _continue(self, read: LongRead, work: Slices) -> LongRead | None:
+        memory, nbytes = self._memory, max(read.wanted, read.meter.nbytes)
+        if nbytes > memory_budget.SMALL_WORK_BYTES and is_shared(read.code, read.args):
+            work.drop()
+            return self._end(read, NOT_YET)
+        if memory.is_oversize(read) and memory.is_exhausted():
+            work.drop()
+            memory.refused += 1
+            return self._end(read, READ_TOO_LARGE)
+        if nbytes == read.wanted or memory.claim_for_read(read, nbytes, self._clock.monotonic()):
+            self._running.append((read, work))
+        else:
+            work.drop()
+            read.wanted = 4 * nbytes  # So that it begins again only a few times.
+            self._wait(read)
+        return None
+
+    def _finish(self, read: LongRead) -> LongRead | None:
+        nbytes = bytes_in(read.result)
+        if self._memory.has_room_for_reply(nbytes):
+            return self._end(read, read.result)
+        if is_shared(read.code, read.args):
+            return self._end(read, NOT_YET)
+        self._memory.release(read)
+        read.result, read.reply_bytes, read.wanted = None, nbytes, read.meter.nbytes
+        self._wait(read)
+        return None
+
+    def _wait(self, read: LongRead) -> None:
+        read.waits_until = read.waits_until or self._clock.monotonic() + MEMORY_WAIT_S
+        insort(self._waiting, read, key=lambda each: each.waits_until)
+
+    def _has_overdue(self) -> bool:
+        return bool(self._waiting) and self._waiting[0].waits_until <= self._clock.monotonic()
+
+    def _end(self, read: LongRead, result: Result | None) -> LongRead:
+        self._memory.release(read)
+        self.count -= 1
+        read.result = result
+        return read

@@ -32,6 +32,7 @@ from cluster.raft.types import NodeId
 from cluster.state.errors import CorruptState
 from cluster.state.store import verified_reads
 from cluster.util.byte_budget import Room
+from cluster.util.memory_budget import MemoryBudget
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -96,6 +97,7 @@ class Partition:
         transfer_config: TransferConfig | None = None,
         room: Room | None = None,
         transaction_budget: Budget | None = None,
+        memory: MemoryBudget | None = None,
     ) -> None:
         """`room`: the byte budget for waiting commands, shared by all partitions of the node."""
         self.partition_id = partition_id
@@ -122,8 +124,15 @@ class Partition:
         self._clock = clock
         self._limits = limits
         self.stamps = Stamps(clock)
+        memory = memory or MemoryBudget(limits.answers_bytes_max)
         self.applying = Applying(
-            partition_id, group=group, log=log, replica=replica, clock=clock, limits=limits
+            partition_id,
+            group=group,
+            log=log,
+            replica=replica,
+            clock=clock,
+            limits=limits,
+            large_entries=memory.large_entries,
         )
         self._commands = WaitingCommands(limits, clock, room or Room(limits.calls_bytes_max))
         self.withdraw = self._commands.withdraw
@@ -139,8 +148,9 @@ class Partition:
             stamps=self.stamps,
             clock=clock,
             limits=limits,
+            memory=memory,
         )
-        self._rounds = Rounds(self._commands, group, replica, clock)
+        self._rounds = Rounds(self._commands, group, replica, clock, memory)
         self.space = self._rounds.space = SpaceAdmission(group, replica, self._commands, self.read)
         self._proposing = Proposing(self._rounds, self._reads, self.stamps, self.applying, replica)
 
@@ -336,7 +346,7 @@ class Partition:
         more = may_read and reads.serve(self.applying.refusal if self.disk_full else None)
         if reads.long.count:
             reads.serve_long(may_begin=may_read)
-        return more or reads.long.count > 0 or self.group.reads_can_start
+        return more or reads.long.can_advance or self.group.reads_can_start
 
     @property
     def is_changing(self) -> bool:
@@ -361,6 +371,7 @@ class Partition:
     @property
     def _has_long_work(self) -> bool:
         is_proposing = self._rounds.is_resting or self._commands.staging is not None
+        is_proposing = is_proposing or self._rounds.awaits_memory
         return self.is_changing or is_proposing or self._reads.long.count > 0
 
     @property

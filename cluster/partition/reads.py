@@ -12,13 +12,17 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, cast
 
-from cluster.partition.long_reads import FirstTry, IsLongError, LongRead, LongReads
+from cluster.gate.refusals import MEMORY_FULL
+from cluster.partition.long_reads import FirstTry, IsLongError, LongRead, LongReads, is_shared
 from cluster.partition.pace import Pace
 from cluster.partition.transactions import MOVING
+from cluster.primitives.redis.running import NOT_YET
 from cluster.primitives.table import READS
 from cluster.primitives.view import ClockBehindError, Result, View, bytes_in
 from cluster.raft.types import NodeId, NotLeaderError
 from cluster.state.errors import CorruptState, StoreFull
+from cluster.util.byte_budget import LARGE_BYTES
+from flo.wire.messages.redis import REDIS_READ
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -30,6 +34,7 @@ if TYPE_CHECKING:
     from cluster.state.rests import Rests
     from cluster.state.store import ReadTransaction
     from cluster.util.clock import Clock
+    from cluster.util.memory_budget import MemoryBudget
 
 logger = logging.getLogger("flo.partition")
 
@@ -150,7 +155,9 @@ class PartitionReads:
         stamps: "Stamps",
         clock: "Clock",
         limits: "Limits",
+        memory: "MemoryBudget",
     ) -> None:
+        self._memory = memory
         self.waiting = 0
         self._transactions = transactions
         self.served = 0
@@ -166,7 +173,7 @@ class PartitionReads:
         self._confirmed: list[_Confirmed] = []
         self._behind_clock: list[_Read] = []
         self._first_try = FirstTry(clock)
-        self.long = LongReads(clock, self._run_long)
+        self.long = LongReads(clock, self._run_long, memory)
         self._token = 0
         self._calls: Counter[object] = Counter()
         """Number of waiting calls of each transaction."""
@@ -408,13 +415,32 @@ class PartitionReads:
                         self._confirmed += due[place:]
                         raise
                     else:
+                        nbytes = bytes_in(result)
+                        bytes_left -= nbytes
+                        if nbytes > LARGE_BYTES and self._defers(read, nbytes, each.by_stamp):
+                            continue
                         self._end(read)
                         self.served += 1
-                        bytes_left -= bytes_in(result)
                         _tell_call(read.waiter, result)
                 if each.waiting:
                     self._pace.done(each.waiting, 0, self._clock.monotonic() - each.asked_at)
         return []
+
+    def _defers(self, read: _Read, nbytes: int, by_stamp: bool) -> bool:
+        """False if a large result may be delivered. Only Redis clients wait for room: the others
+        retry after a refusal."""
+        if is_shared(read.code, read.args):
+            self._tell([read], partial(_tell_call, result=NOT_YET))
+        elif read.call is not None or self._memory.has_room_for_reply(nbytes):
+            return False
+        elif read.code == REDIS_READ:
+            later = LongRead(read.code, read.args, read.waiter, by_stamp)
+            later.wanted = later.reply_bytes = nbytes
+            self.long.add(later)
+        else:
+            self._memory.refused += 1
+            self._tell([read], partial(_tell_call, result=MEMORY_FULL))
+        return True
 
     def _refuse(self, reads: list[_Read]) -> None:
         leader = self._group.leader

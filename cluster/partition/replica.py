@@ -16,7 +16,7 @@ from cluster.raft.configuration import Configuration, decode_configuration
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
-from cluster.state.parts import drop_parts, join_parts, stage_part
+from cluster.state.parts import drop_parts, join_parts, joined_bytes, stage_part
 from cluster.state.rests import NO_RESTS, Rests
 from cluster.state.store import LATER_TABLES, Table, verified_reads, verified_writes
 from cluster.storage.lmdb_errors import DISK_ERRORS
@@ -58,6 +58,7 @@ UNSTORABLE_BYTES_MAX: Final = 64 << 20
 """Of changes that a degraded replica keeps in memory, because damage prevents their store."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
 """After so many bytes of entries, what they left in the context becomes rows, which count."""
+_JOIN_COPIES: Final = 4
 _STEP_BYTES: Final = 128 << 10
 _ROW_COST_BYTES: Final = 512
 
@@ -490,6 +491,8 @@ class Replica:
         if kind == COMMANDS_KIND:
             return data[1:]
         if kind == JOIN_KIND:
+            self.rests.meter.nbytes += _JOIN_COPIES * joined_bytes(self._changes, data[1:])
+            self.rests.offer()
             payload = join_parts(self._changes, data[1:])
             self.rests.offer()
             return payload

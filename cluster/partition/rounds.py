@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from cluster.state.commands import Command
     from cluster.state.store import ReadTransaction
     from cluster.util.clock import Clock
+    from cluster.util.memory_budget import MemoryBudget
 
 logger = logging.getLogger("flo.partition")
 
@@ -39,8 +40,17 @@ class Rounds:
     until its end."""
 
     def __init__(
-        self, commands: WaitingCommands, group: RaftGroup, replica: Replica, clock: Clock
+        self,
+        commands: WaitingCommands,
+        group: RaftGroup,
+        replica: Replica,
+        clock: Clock,
+        memory: MemoryBudget,
     ) -> None:
+        self._memory = memory
+        self._has_claim = False
+        self._wanted = 0
+        """After a round was dropped for lack of memory, what the next one claims first."""
         self.commands = commands
         self.group = group
         self.space: SpaceAdmission | None = None
@@ -71,6 +81,10 @@ class Rounds:
         return self._slices.is_resting
 
     @property
+    def awaits_memory(self) -> bool:
+        return self._wanted > 0 and self.is_due
+
+    @property
     def has_rested(self) -> bool:
         """Whether the latest round took several turns, so that its time is too old for other
         commands."""
@@ -93,18 +107,37 @@ class Rounds:
         if not slices.is_resting:
             self._began_at = self._clock.monotonic()
             self.commands.refuse_overdue_scripts(self._began_at)
+            if self.awaits_memory and not self._claim(self._wanted):
+                return None
             self.stamp_ms, self._index = now_ms, self.group.last_index
         with self._replica.view(whole=False) as (txn, _):
             is_done = (
                 slices.resume() if slices.is_resting else slices.start(partial(self._run, txn))
             )
-        return self._batch() if is_done else None
+        if not is_done:
+            if not self._claim(max(self._wanted, self._rests.meter.nbytes)):
+                self.drop()
+                self._wanted = 2 * self._rests.meter.nbytes
+            return None
+        if self._wanted or self._has_claim:
+            self._release()
+        return self._batch()
+
+    def _claim(self, nbytes: int) -> bool:
+        self._has_claim = self._memory.claim_for_write(self, nbytes, self._clock.monotonic())
+        return self._has_claim
+
+    def _release(self) -> None:
+        self._wanted, self._has_claim = 0, False
+        self._memory.release(self)
 
     def drop(self) -> None:
         """Ends the round under way, if any, without a trace."""
         if self._slices.is_resting:
             self.has_lost_work = True
             self._slices.drop()
+        if self._has_claim:
+            self._release()
 
     def cause(self) -> tuple[Waiter, int]:
         """The request at which the round rests, and the position of its running command."""
@@ -123,6 +156,7 @@ class Rounds:
             # The later ones have seen its changes. The finished ones get a round of their own, so
             # that they cannot make the long one begin anew once more.
             self._slices.drop()
+            self._release()
             self._requests_max = (done if place == done else done - 1) or _REQUESTS_MAX
         return self.commands.drop_scripted(place)
 

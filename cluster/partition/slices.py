@@ -78,8 +78,17 @@ class Slices:
         if self._until is None:
             self._until = now + self._first_slices * FIRST_SLICE_S
         if now >= self._until:
-            self.is_resting = self.has_rested = True
-            _turn().switch()
+            self.pause()
+
+    @property
+    def is_inside(self) -> bool:
+        """Whether the caller is the work."""
+        return self._worker is getcurrent()
+
+    def pause(self) -> None:
+        """Ends the slice, whatever the time. Only the work may call it."""
+        self.is_resting = self.has_rested = True
+        _turn().switch()
 
     def _end_slice(self, worker: greenlet, idle: list[greenlet]) -> bool:
         if self.is_resting:

@@ -97,6 +97,14 @@ class FrameDecoder:
         self.has_news = False
         """Parts that have come, and whether any of this has changed; the owner clears both."""
 
+    @property
+    def parted_bytes(self) -> int:
+        """Of the incomplete large message."""
+        return len(self._parted) - 1
+
+    def drop_parts(self) -> None:
+        self._parted = bytearray(array_header(1))
+
     def feed(self, data: bytes) -> list[list[Message]]:
         """The messages of each frame that `data` completes, without pings.
 

@@ -17,8 +17,9 @@ from cluster.peers.frames import (
 )
 from cluster.peers.handshake import Handshake, HandshakeError
 from cluster.peers.packing import ITEMS_MAX, Message
-from cluster.peers.parts import PartSender
+from cluster.peers.parts import QUEUED_BYTES_MAX, PartSender
 from cluster.peers.tls import Tls, TlsError
+from cluster.util.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
     from cluster.peers.timers import Timer
@@ -62,6 +63,7 @@ class Link(asyncio.Protocol):
         limits: LinkLimits,
         *,
         expected_id: int,
+        memory: MemoryBudget | None = None,
     ) -> None:
         """`expected_id`: the node that was dialed, 0 for an accepted connection."""
         self.expected_id = expected_id
@@ -91,7 +93,9 @@ class Link(asyncio.Protocol):
         self._limits = limits
         self._frame_room_bytes = limits.frame_bytes_max - FRAME_OVERHEAD_BYTES
         self._decoder = FrameDecoder(limits.frame_bytes_max)
-        self._parts = PartSender()
+        self._memory = memory or MemoryBudget(QUEUED_BYTES_MAX)
+        self._arrived_bytes = 0
+        self._parts = PartSender(self._memory)
         self.on_part: Callable[[int], None] = tell_nobody
         """Called with the peer's id when a part of a large message has come, or reached it."""
         self._tls: Tls | None = None
@@ -141,6 +145,9 @@ class Link(asyncio.Protocol):
         self.closing = True
         # Otherwise this turn's flush would write to it, which uvloop reports as a bug.
         self.queue.clear()
+        self._parts.clear()
+        self._decoder.drop_parts()
+        self._memory.release(self)
         if not self.reason:
             self.reason = str(exc) if exc is not None else "it closed the connection"
         self._events.link_closed(self)
@@ -215,15 +222,26 @@ class Link(asyncio.Protocol):
         if self._silent_ticks >= self._limits.silent_ticks_max:
             self.drop("nothing was heard of it for too long")
             return
+        if self._decoder.unconfirmed:
+            self._continue_parts()
+        if self._decoder.unconfirmed or self._parts.is_busy:
+            self.on_part(self.node_id)  # A transfer that waits for memory extends deadlines too.
         if not self._spoke:
             self._write(PING)
         self._spoke = False
 
     def _continue_parts(self) -> None:
-        decoder = self._decoder
-        if decoder.unconfirmed:
+        """Without confirmations the peer sends no more parts, but all other messages."""
+        if self.closing:
+            return
+        decoder, memory = self._decoder, self._memory
+        former, nbytes = self._arrived_bytes, decoder.parted_bytes
+        self._arrived_bytes, decoder.has_news = nbytes, False
+        if nbytes < former:
+            memory.release(self)
+        if decoder.unconfirmed and memory.claim_for_link(self, nbytes, self._continue_parts):
             self._write(CONFIRMATION * decoder.unconfirmed)
-        decoder.unconfirmed, decoder.has_news = 0, False
+            decoder.unconfirmed = 0
         for frame in self._parts.take(decoder.confirmed):
             self._write(frame)
 

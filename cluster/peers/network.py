@@ -20,13 +20,15 @@ from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.peers.link import Link, LinkLimits, tell_nobody
 from cluster.peers.local_sockets import LocalSockets
 from cluster.peers.packing import pack_message, release_buffer
-from cluster.peers.parts import ORDERED_BYTES_MAX, pieces_of, slices_of
+from cluster.peers.parts import ORDERED_BYTES_MAX, QUEUED_BYTES_MAX, pieces_of, slices_of
 from cluster.peers.timers import LoopTimers, Timer, Timers
 from cluster.peers.troubles import TroubleLog, logger
 from cluster.util.addresses import Address
 from cluster.util.addresses import is_loopback as is_loopback
 from cluster.util.byte_budget import LARGE_BYTES
 from cluster.util.listening import address_of, listen, stop_listening
+from cluster.util.memory_budget import MemoryBudget
+from cluster.util.spill import spill
 from flo._util.happy_eyeballs import create_connection
 
 _ROOM_SHARE: Final = 8
@@ -95,6 +97,8 @@ class PeerNetwork:
         self._local: LocalSockets | None = None
         self._local_server: asyncio.Server | None = None
         self._dialers = Dialers(config, self._dial, self._timers, random)
+        self.memory = MemoryBudget(QUEUED_BYTES_MAX)
+        """Counts large messages. Replace it before `start`."""
         self.on_guest: OnGuest | None = None
         """Answers nodes that ask to join."""
         self.on_part: Callable[[int], None] = tell_nobody
@@ -211,7 +215,11 @@ class PeerNetwork:
         link = self._links.get(node_id)
         if link is None or not link.takes_parts or nbytes > PARTED_BYTES_MAX - LARGE_BYTES:
             return self.send(node_id, message)
-        return link.send_in_parts(pieces_of(message), nbytes)
+        memory = self.memory
+        is_excess = memory.sending > 0 and memory.sending + nbytes > 2 * memory.bytes_max
+        spilled = spill(pieces_of(message), memory.spill_folder) if is_excess else None
+        pieces = pieces_of(message) if spilled is None else slices_of(spilled)
+        return link.send_in_parts(pieces, nbytes)
 
     def send_packed(self, node_id: int, packed: bytes) -> bool:
         """Like `send`, for a message from `pack_message`, which may go to several peers. It keeps
@@ -338,7 +346,12 @@ class PeerNetwork:
             is_local=is_local,
         )
         return Link(
-            handshake, self, self._handler.on_messages, self._limits, expected_id=expected_id
+            handshake,
+            self,
+            self._handler.on_messages,
+            self._limits,
+            expected_id=expected_id,
+            memory=self.memory,
         )
 
     def _verify(self, expected_id: int, identity: Identity) -> Refused | None:

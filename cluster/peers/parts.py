@@ -6,6 +6,7 @@ from typing import Final
 
 from cluster.peers.frames import PARTED_BYTES_MAX, encode_part
 from cluster.peers.packing import array_header, pack_value
+from cluster.util.memory_budget import MemoryBudget
 
 PART_BYTES: Final = 256 << 10
 WINDOW: Final = 4
@@ -31,17 +32,18 @@ def pieces_of(value: object) -> Iterator[bytes]:
             yield pack_value(item)
 
 
-def slices_of(data: bytes) -> Iterator[bytes]:
+def slices_of(data: bytes | memoryview) -> Iterator[bytes]:
     for at in range(0, len(data), PART_BYTES):
-        yield data[at : at + PART_BYTES]
+        yield bytes(data[at : at + PART_BYTES])
 
 
 class PartSender:
     """The large messages for one connection, which leave one after another."""
 
-    __slots__ = ("_messages", "_nbytes", "_sent")
+    __slots__ = ("_memory", "_messages", "_nbytes", "_sent")
 
-    def __init__(self) -> None:
+    def __init__(self, memory: MemoryBudget | None = None) -> None:
+        self._memory = memory or MemoryBudget(QUEUED_BYTES_MAX)
         self._messages: deque[tuple[Iterator[bytes], int]] = deque()
         self._nbytes = 0
         self._sent = 0
@@ -51,8 +53,20 @@ class PartSender:
         if self._nbytes + nbytes > QUEUED_BYTES_MAX:
             return False
         self._messages.append((pieces, nbytes))
-        self._nbytes += nbytes
+        self._count(nbytes)
         return True
+
+    @property
+    def is_busy(self) -> bool:
+        return len(self._messages) > 0
+
+    def clear(self) -> None:
+        self._messages.clear()
+        self._count(-self._nbytes)
+
+    def _count(self, nbytes: int) -> None:
+        self._nbytes += nbytes
+        self._memory.sending += nbytes
 
     def take(self, confirmed: int) -> list[bytes]:
         """The frames that may be sent now that the peer has confirmed so many parts in all."""
@@ -70,5 +84,5 @@ class PartSender:
             nbytes += len(piece)
             if nbytes >= PART_BYTES:
                 return encode_part(b"".join(taken), is_last=False)
-        self._nbytes -= self._messages.popleft()[1]
+        self._count(-self._messages.popleft()[1])
         return encode_part(b"".join(taken), is_last=True)

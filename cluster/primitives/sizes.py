@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.util.byte_budget import LARGE_BYTES
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -29,3 +31,10 @@ def bytes_of(args: Iterable[object]) -> int:
                 size += bytes_of(items)
             size += _NESTED_OVERHEAD_BYTES
     return size
+
+
+def large_read_bytes(args: tuple[object, ...]) -> int:
+    """The size of a Redis read's commands if it is large, else 0: writes must not keep small reads
+    out."""
+    packed = args[2]
+    return len(packed) if isinstance(packed, bytes) and len(packed) > LARGE_BYTES else 0

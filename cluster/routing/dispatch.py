@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from cluster.gate import refusals
 from cluster.partition.transactions import TRANSACTION_CALLS, TXN_COMMIT_ASKED
 from cluster.peers.network import MessageTooLargeError
-from cluster.primitives.sizes import bytes_of
+from cluster.primitives.sizes import bytes_of, large_read_bytes
 from cluster.primitives.table import CONSUMES
 from cluster.raft.types import NodeId
 from cluster.routing.calls import Call, CallOwner, Outcome
@@ -20,6 +20,7 @@ from cluster.routing.overtime import Overtime
 from cluster.routing.parked import Parked
 from cluster.routing.reach import Reach
 from cluster.state.commands import OPEN_SESSION
+from flo.wire.messages.redis import REDIS_READ
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
@@ -139,7 +140,8 @@ class Dispatcher(CallOwner):
 
         Returns the call if it is still unanswered.
         """
-        call = self._call(partition, code, args, context, done, wait_s=wait_s)
+        size = large_read_bytes(args) if code == REDIS_READ else 0
+        call = self._call(partition, code, args, context, done, size=size, wait_s=wait_s)
         if call is None:
             return None
         if self._is_stopping and self._turn_away(call):

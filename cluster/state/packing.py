@@ -21,6 +21,9 @@ _CAN_SHARE = msgpack.Packer.__module__ != "msgpack.fallback"
 pack: Final = cast(
     "Callable[[object], bytes]", msgpack.Packer().pack if _CAN_SHARE else msgpack.packb
 )
+pack_large: Final = cast("Callable[[object], bytes]", msgpack.packb)
+"""The shared packer would keep a buffer of this size for good."""
+_ITEM_BYTES: Final = 64
 _unpackb: Final = cast("Callable[..., object]", msgpack.unpackb)
 
 
@@ -36,6 +39,7 @@ def unpack_arrays(packed: bytes, most: int, rests: Rests) -> tuple[tuple[object,
         BytesIO(packed), use_list=False, strict_map_key=False, max_buffer_size=len(packed)
     )
     arrays: list[tuple[object, ...]] = []
+    rests.meter.nbytes += len(packed)
     try:
         count: int = unpacker.read_array_header()
         for _ in range(min(count, most)):
@@ -46,6 +50,7 @@ def unpack_arrays(packed: bytes, most: int, rests: Rests) -> tuple[tuple[object,
                 items.extend(islice(unpacker, part))
                 if len(items) < at + part:
                     raise ValueError("an array is cut short")
+                rests.meter.nbytes += _ITEM_BYTES * part
                 rests.step(1 + (part >> 3))
             arrays.append(tuple(items))
     except msgpack.UnpackException as error:

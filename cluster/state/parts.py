@@ -30,6 +30,11 @@ def stage_part(txn: WriteTransaction, content: bytes) -> None:
     txn.insert(Table.META, key, seal(key, content[_NUMBER_BYTES:]))
 
 
+def joined_bytes(txn: WriteTransaction, content: bytes) -> int:
+    """About the size of what `join_parts` will return."""
+    return int.from_bytes(content[:_NUMBER_BYTES], "big") * len(txn.get(Table.META, _key(0)) or b"")
+
+
 def join_parts(txn: WriteTransaction, content: bytes) -> bytes:
     """The payload of a JOIN entry: its own bytes, then the parts. Raises `CorruptState`."""
     pieces = [content[_NUMBER_BYTES:]]

@@ -14,13 +14,27 @@ PART: Final = 4096
 """Items that a loop may take at once, if each is less than a step."""
 
 
+class Meter:
+    """An estimate of the memory that work holds, from the data that it has read and written.
+    Whoever runs the work resets it."""
+
+    __slots__ = ("nbytes",)
+
+    def __init__(self) -> None:
+        self.nbytes = 0
+
+    def at_least(self, nbytes: int) -> None:
+        self.nbytes = max(self.nbytes, nbytes)
+
+
 class Rests:
     """Work counts its steps here. Whoever runs it sets `rest`, which returns when the work may go
     on, or raises to end it; see `cluster/partition/slices.py`."""
 
-    __slots__ = ("command", "left", "position", "rest")
+    __slots__ = ("command", "left", "meter", "position", "rest")
 
-    def __init__(self, rest: Callable[[], None] | None = None) -> None:
+    def __init__(self, rest: Callable[[], None] | None = None, meter: Meter | None = None) -> None:
+        self.meter = meter or Meter()
         self.left = STEPS
         self.rest = rest
         self.command = self.position = 0

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.commands import BELOW_FLOOR, CONSUMED, REPLIES, SESSION_UNKNOWN
-from cluster.state.packing import pack, unpack
+from cluster.state.packing import pack, pack_large, unpack
 from cluster.state.store import Table
 from flo.wire.status import Reason
 
@@ -41,6 +41,8 @@ _LARGE_RESULT_BYTES: Final = 1 << 20
 LARGE_RESULTS_BYTES_MAX = 256 << 20
 """From level 19 on, results above the first size have this further room. All Redis clients of a
 node share a session, which one reply would fill."""
+_IN_ROW: Final = b"in row"
+"""Once it has a row, a large result is only `(0, _IN_ROW, size, index of the row)` in memory."""
 PURGE_ROWS_MAX: Final = 256
 """Rows of expired sessions that one log entry may delete."""
 
@@ -121,6 +123,13 @@ class _Session:
         else:
             rows.append(row)
 
+    def unload_large(self, index: int, results: dict[int, Result]) -> None:
+        """Called with the content of a row that has been written."""
+        for sequence, result in results.items():
+            nbytes = _bytes_in(result)
+            if nbytes > _LARGE_RESULT_BYTES:
+                self.results[sequence] = (0, _IN_ROW, nbytes, index)
+
     def forget(self, row: _Row) -> None:
         """Drops the results of a row."""
         results = self.results
@@ -186,6 +195,7 @@ class Sessions:
         session.results.update(results)
         for result in results.values():
             session.count(_bytes_in(result), 1)
+        session.unload_large(index, results)
         session.add_row(_Row(index, list(results), max(results)))
         self._written_index = max(self._written_index, index)
 
@@ -212,7 +222,7 @@ class Sessions:
             return _BELOW_FLOOR
         results = session.results
         if sequence in results:
-            return results[sequence]
+            return self._whole(session_id, sequence, results[sequence])
         if len(results) >= self._results_max:
             return _TOO_MANY_RESULTS
         if session.nbytes and session.nbytes >= RESULTS_BYTES_MAX:
@@ -220,9 +230,18 @@ class Sessions:
             return _TOO_MANY_RESULTS if session.nbytes - apart >= RESULTS_BYTES_MAX else None
         return None
 
+    def _whole(self, session_id: int, sequence: int, result: Result) -> Result:
+        if len(result) != 4 or result[1] is not _IN_ROW:
+            return result
+        key = _RESULTS_KEY.pack(session_id, result[3])
+        row = self._txn.get(Table.RESULTS, key)
+        if row is None:
+            raise corrupt(Table.RESULTS, key, "the results of a session are missing")
+        return cast("dict[int, Result]", unpack(unseal(Table.RESULTS, key, row)))[sequence]
+
     def recall(self, session_id: int, sequence: int, stamp_ms: int) -> Result | None:
         """Like `admit` at the applied time `stamp_ms`, but changes nothing. None proves that the
-        command has not run."""
+        command has not run. A large result may lack its content."""
         session = self._sessions.get(session_id)
         if session is None or stamp_ms - session.last_stamp_ms >= SESSION_IDLE_MS:
             return _UNKNOWN
@@ -300,7 +319,10 @@ class Sessions:
                 if row.index > self._written_index:
                     key = _RESULTS_KEY.pack(session.id, row.index)
                     results = {each: session.results[each] for each in row.sequences}
-                    txn.insert(Table.RESULTS, key, seal(key, pack(results)))
+                    encode = pack_large if session.large_bytes else pack
+                    txn.insert(Table.RESULTS, key, seal(key, encode(results)))
+                    if session.large_bytes:
+                        session.unload_large(row.index, results)
         self._changed.clear()
         self._written_index = max(self._written_index, self._index)
         self.kept_bytes = 0
@@ -367,6 +389,8 @@ def _bytes_in(result: Result) -> int:
     if mark == REPLIES:
         replies = cast("tuple[bytes, ...]", result[2])
         return len(replies[0]) if len(replies) == 1 else sum(map(len, replies))
+    if mark is _IN_ROW:
+        return cast(int, result[2])
     if mark != CONSUMED:
         return 0
     messages = cast("Iterable[tuple[int, bytes, int, int, int]]", result[2])

@@ -16,6 +16,8 @@ from pathlib import Path
 from threading import Lock
 from typing import Final
 
+from cluster.util.system_memory import memory_bytes
+
 _LOOK_EVERY_S: Final = 2
 _LARGE_ROW_BYTES: Final = 32 << 10
 _QUICK_BYTES: Final = 512 << 20
@@ -72,21 +74,6 @@ class ReadAhead:
             if is_off != self._is_off:
                 _advise(self._file, mmap.MADV_RANDOM if is_off else mmap.MADV_NORMAL)
                 self._is_off = is_off
-
-
-def memory_bytes(root: Path = Path("/")) -> int:
-    """The machine's memory, or the lowest limit of this process's cgroups. Raises OSError."""
-    least = os.sysconf("SC_PHYS_PAGES") * mmap.PAGESIZE
-    for line in os.fsdecode((root / "proc/self/cgroup").read_bytes()).splitlines():
-        _, controller, path = line.split(":", 2)
-        if controller in ("", "memory"):
-            name = "memory.limit_in_bytes" if controller else "memory.max"
-            own = Path(path.lstrip("/"))
-            for folder in [own, *own.parents]:
-                with suppress(OSError, ValueError):  # No limit, or one outside this container.
-                    limit = root / "sys/fs/cgroup" / controller / folder / name
-                    least = min(least, int(limit.read_text()))
-    return least
 
 
 @lru_cache(maxsize=8)

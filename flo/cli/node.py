@@ -240,8 +240,10 @@ def _parameters(chosen: Configuration, table: str) -> dict[str, Value]:
     values.pop("processes", None)
     if table == "node" and chosen["node.partitions"].source == DEFAULT:
         del values["partition_count"]  # The data directory may have another.
-    if table == "limits" and chosen["limits.value_bytes_max"].source == DEFAULT:
-        del values["value_bytes_max"]  # Only a given one binds Redis clients.
+    if table == "limits":  # `Limits` treats some differently if they are given.
+        for row in settings_of([table]):
+            if chosen[row.place].source == DEFAULT:
+                del values[row.field]
     return {name: value for name, value in values.items() if value is not None}
 
 

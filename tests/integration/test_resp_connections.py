@@ -141,12 +141,13 @@ async def test_transactions_beyond_the_budget_are_read_one_at_a_time(node, conne
 
 
 @pytest.mark.parametrize("limits", [Limits(answers_bytes_max=8 << 20)])
-async def test_an_unread_large_reply_holds_up_only_other_large_ones(connect):
+async def test_an_unread_large_reply_holds_up_only_other_large_ones(connect, monkeypatch):
+    monkeypatch.setattr("cluster.partition.long_reads.MEMORY_WAIT_S", 0.1)
     deaf, other = await connect(), await connect()
     await other.line("SETRANGE k 15999999 x")
     assert await deaf.line("MGET k k k") == b"*3\r\n"
     assert await other.line("STRLEN k") == b":16000000\r\n"
-    assert b"too many unread answers" in await other.line("GET k")
+    assert b"memory budget" in await other.line("GET k")
     await deaf.reader.readexactly(3 * len(bulk(bytes(16_000_000))))
     assert await (await connect()).line("GET k") == b"$16000000\r\n"
 

@@ -72,6 +72,7 @@ class Server:
     ) -> None:
         """Without `broadcast`, messages stay on this node."""
         self.config = config
+        self.words_max = config.limits.redis_words_max(config.member_count)
         self.voter_count: Callable[[], int] = lambda: config.replication
         """The fewest voters that a partition has now; a node sets it."""
         self.level: Callable[[], int] = lambda: FIRST

@@ -14,6 +14,7 @@ from cluster.doors.resp import blocking, in_flight, pubsub, transactions
 from cluster.doors.resp.client import Client
 from cluster.doors.resp.errors import NO_AUTH, refused
 from cluster.doors.resp.in_flight import Request
+from cluster.doors.resp.partial_replies import PartialReplies
 from cluster.doors.resp.reader import Fault, Reader, bytes_in
 from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE
@@ -23,7 +24,8 @@ from cluster.gate.counts import NOT_TIMED, RESP
 from cluster.gate.refusals import CLIENT_LEFT, UNREAD_FULL, malformed
 from cluster.primitives.redis.replies import CommandError, error
 from cluster.primitives.redis.table import PUBLIC
-from cluster.state.packing import pack
+from cluster.state.packing import pack, unpack
+from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.messages.access import WRITE
 from flo.wire.messages.redis import SCRIPTED, RedisRead, RedisReplies, RedisTake, RedisWrite
 from flo.wire.status import Refusal
@@ -51,6 +53,7 @@ NO_COMMAND: Final = "unknown"
 _ERROR: Final = 45
 """A minus, the first byte of an error."""
 _WRONG: Final = malformed("the command is wrong, or does not fit its keys")
+_KEPT_WORDS: Final = 4
 _AT_NODE: Final = -1
 _IN_STEPS: Final[dict[str, Serve]] = {**PAGED, "watch": transactions.watch}
 _OF_PARTITIONS: Final = {
@@ -68,8 +71,11 @@ class RespDoor(SerialDoor):
         self._queue: deque[Words | Fault] = deque()
         limits = server.config.limits
         self._reader = Reader(self._queue, limits.value_bytes_max, limits.redis_value_bytes_max)
+        self._reader.words_max = server.words_max
         self._burst = self._client.burst
         self._batch: list[Words] = []
+        self._packed = b""
+        """A large command in progress, of which `_batch` keeps only the first words."""
         self._counts = runner.admission.counts
         self._tallies = server.tallies
         self._names: list[str] = []
@@ -84,7 +90,7 @@ class RespDoor(SerialDoor):
         """The requests of its next step."""
         self._only_ask: Ask | None = None
         """That of its latest step, if it had just one. It comes again if it was put off."""
-        self._outcomes: dict[int, Outcome] = {}
+        self._outcomes = PartialReplies(runner.admission.gathered)
         self._sleeps = False
         """The command in steps waits for `Client.wake`."""
         self._is_dropped = False
@@ -148,6 +154,7 @@ class RespDoor(SerialDoor):
     def drop(self) -> None:
         self._is_dropped = self._client.is_leaving = True
         self._queue.clear()
+        self._outcomes.release()  # Some of the requests may never run.
         self._client.server.subscriptions.remove_all(self._client)
         self._client.server.clients.pop(self._client.id, None)
 
@@ -291,6 +298,8 @@ class RespDoor(SerialDoor):
         if refusal is not None:
             return self._end_batch(refusal)
         client, packed = self._client, pack(self._batch)
+        if len(packed) > LARGE_BYTES:
+            self._packed, self._batch = packed, [words[:_KEPT_WORDS]]
         namespace, flags = client.space.namespace, client.flags
         if self._has_scripts:
             flags |= SCRIPTED
@@ -326,7 +335,7 @@ class RespDoor(SerialDoor):
             queue.popleft()
 
     def _end_batch(self, answer: object) -> bytes:
-        batch, self._batch = self._batch, []
+        batch, packed, self._batch, self._packed = self._batch, self._packed, [], b""
         outcome = self._accept(answer)
         if isinstance(outcome, Refusal):
             reply = self._burst.refuse(outcome)
@@ -335,6 +344,8 @@ class RespDoor(SerialDoor):
         if self._has_scripts:
             replies = pubsub.publish_from(self._client, replies)
         if len(replies) < len(batch):
+            if packed:
+                batch = list(cast("tuple[Words]", unpack(packed)))
             self._queue.extendleft(reversed(batch[len(replies) :]))
             # What a partition puts off has taken room in its log nevertheless.
             self._batch_max = max(1, len(replies))
@@ -383,11 +394,9 @@ class RespDoor(SerialDoor):
         return self._step([self._accept(answer)])
 
     def _end_part(self, place: int, answer: object) -> bytes:
-        self._outcomes[place] = self._accept(answer)
-        if self.awaited:
-            return b""
-        outcomes, self._outcomes = self._outcomes, {}
-        return self._step([outcomes[each] for each in range(len(outcomes))])
+        is_counted = not self._writes and not self._is_dropped
+        self._outcomes.add(place, self._accept(answer), is_counted=is_counted)
+        return b"" if self.awaited else self._step(self._outcomes.take())
 
     def _wake(self) -> None:
         self._sleeps, self.awaited = False, 0

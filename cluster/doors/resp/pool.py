@@ -12,6 +12,7 @@ from cluster.doors.resp.in_flight import Group, InFlight, Request
 from cluster.gate.ask import Ask
 from cluster.gate.refusals import CLIENT_LEFT
 from cluster.peers.packing import array_header
+from cluster.primitives.redis.running import joined_header
 from cluster.routing.calls import Call
 from flo.wire.messages.redis import ATOMIC, RedisRead, RedisReplies, RedisWrite
 from flo.wire.status import Ran, Refusal
@@ -88,7 +89,7 @@ class Pool:
         if len(group.asks) == 1:
             self._start(group, group.asks[0])
             return
-        parts = [array_header(len(group.asks))]
+        parts = [array_header(len(group.asks)) if kind[0] else joined_header(len(group.asks))]
         for ask in group.asks:
             single: Any = ask.body
             packed: bytes = single[3]

@@ -66,6 +66,7 @@ class Reader:
         "_words",
         "buffered_bytes",
         "is_large",
+        "words_max",
     )
 
     def __init__(
@@ -75,6 +76,8 @@ class Reader:
         self._found = found
         self._later_value_bytes_max = later_value_bytes_max or value_bytes_max
         self.is_large = False
+        self.words_max = LARGE_WORDS_MAX
+        """Lower on a node with little memory."""
         self._value_bytes_max = value_bytes_max
         self._rest: bytearray | None = None
         """The beginning of a line or a word."""
@@ -202,6 +205,11 @@ class Reader:
         self._is_refused = False
         if count > LARGE_WORDS_MAX and self.is_large:
             self._refuse(f"ERR too many elements: a command has at most {LARGE_WORDS_MAX} words")
+        elif count > self.words_max and self.is_large:
+            self._refuse(
+                "ERR too many elements: the node's memory (memory_bytes_max) allows a command"
+                f" {self.words_max} words; work in smaller parts"
+            )
         elif count > WORDS_MAX and not self.is_large:
             self._refuse(SMALL.too_many + AFTER_UPGRADE)
 

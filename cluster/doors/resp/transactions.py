@@ -21,7 +21,6 @@ from flo.wire.messages.redis import (
     COMMANDS_MAX,
     LARGE_COMMANDS_MAX,
     LARGE_REQUEST_BYTES_MAX,
-    LARGE_WORDS_MAX,
     SCRIPTED,
     RedisRead,
     RedisWrite,
@@ -167,14 +166,14 @@ def _is_too_large(client: Client, transaction: Transaction) -> bool:
     if not client.is_large:
         return count > COMMANDS_MAX or nbytes > _small_bytes_max(client) + SPARE_BYTES
     spare = SPARE_BYTES + _NAMES_BYTES * count + WORD_BYTES * (count + words)
-    is_many = count > LARGE_COMMANDS_MAX or words > LARGE_WORDS_MAX
+    is_many = count > LARGE_COMMANDS_MAX or words > client.server.words_max
     return is_many or nbytes > LARGE_REQUEST_BYTES_MAX + spare
 
 
 def _too_large(client: Client) -> str:
     most = f"{COMMANDS_MAX} commands and {_small_bytes_max(client)} bytes"
     if client.is_large:
-        most = f"{LARGE_COMMANDS_MAX} commands, {LARGE_WORDS_MAX} words"
+        most = f"{LARGE_COMMANDS_MAX} commands, {client.server.words_max} words"
         most += f" and {LARGE_REQUEST_BYTES_MAX} bytes"
     hope = "" if client.is_large else AFTER_UPGRADE
     remedy = "split it, or use a pipeline without MULTI"

@@ -194,6 +194,7 @@ def _command(site: "Site") -> list[str]:
         "tls": [str(each) for each in files if each is not None],
         "worker": site.worker,
         "folder": str(site.folder),
+        "memory_bytes": site.config.limits.memory_bytes_max * site.config.member_count,
         "parent": os.getpid(),
         "as_json": is_json(),
         "log_level": log_level(),

@@ -36,6 +36,8 @@ _T = TypeVar("_T")
 
 _PATTERN_COST: Final = 2048
 """Compiling takes for each byte of a pattern as long as reading so many."""
+_ELEMENT_BYTES: Final = 128
+"""About the memory of an element's objects."""
 _MISSING: Final = 1 << 61
 """In what WATCH notes of a key: it is missing, and the rest is the partition's revision."""
 _READS_WITH_DICE: Final = count()
@@ -161,6 +163,7 @@ class Database:
         self.elements += elements
         self.nbytes += nbytes
         limits, rests = self.limits, self.rests
+        rests.meter.nbytes += nbytes + _ELEMENT_BYTES * elements
         rests.left -= 1 + (nbytes >> 12)
         if rests.left < 0:
             rests.offer()
@@ -188,6 +191,7 @@ class Database:
 
     def check_reply(self, nbytes: int) -> None:
         self.limits.check_reply(nbytes)
+        self.rests.meter.at_least(nbytes)
 
     def take_work(self) -> int:
         """Starts the limits anew; returns the work so far, in elements."""
@@ -268,6 +272,7 @@ class Database:
         full = self._last_full
         context = self.writing()
         self.nbytes += WRITE_COST * len(value)
+        self.rests.meter.nbytes += WRITE_COST * len(value)
         if self.is_atomic:  # After a change, only a transaction has limits.
             self.spend(0, 0)
         if kind <= STRING:  # Other namespaces keep the history that they are set to.

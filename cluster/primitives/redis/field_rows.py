@@ -60,7 +60,9 @@ class Fields(Collection):
                 self.db.spend(0, WRITE_COST * len(row))
                 changes.append((place, row, 0 if old is None else len(old)))
         before = self.count
-        for place, row, old_bytes in changes:
+        changes.reverse()
+        while changes:  # The new rows reuse their memory.
+            place, row, old_bytes = changes.pop()
             self.put(place, row, is_new=not old_bytes)
             self.nbytes += len(row) - (old_bytes or _LENGTH_BYTES)
             if not old_bytes:

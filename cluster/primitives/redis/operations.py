@@ -64,8 +64,8 @@ def _read(view: View, args: Sequence[object]) -> ReadResult:
     if db.is_tagged and len(commands) > 1:
         db.may_be_flushed = flushed_at(view.txn, db.prefix) >= 0
     if flags & SCRIPTED:
-        watch = Stopwatch(SECONDS, view.rests.offer)
-        db.rests = Rests(watch.rest)
+        watch = Stopwatch(SECONDS, view.rests.offer, view.rests.meter)
+        db.rests = Rests(watch.rest, watch.meter)
         db.scripting = ScriptCalls(watch, db.limits, view.partition, view.partition_count)
     if not db.is_atomic:
         return running.run_pipeline(db, commands)

@@ -20,7 +20,8 @@ from cluster.primitives.redis.script_calls import ScriptCalls, draw_of
 from cluster.primitives.redis.stopwatch import SECONDS, Stopwatch
 from cluster.state.commands import REPLIES
 from cluster.state.overlay import Overlay
-from cluster.state.packing import pack, unpack
+from cluster.state.packing import pack, pack_large, unpack
+from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.messages.redis import TAGGED
 
 if TYPE_CHECKING:
@@ -77,6 +78,7 @@ class Round:
         self._partition_count = applied.posts.partition_count
         self._context = context = Context(self._partition, self._partition_count)
         context.rests.rest = self._watch.rest
+        context.rests.meter = self._watch.meter
         self.rests = context.rests
         context.txn = Overlay(txn, context.rests)
         context.stamp_ms = max(stamp_ms, applied.stamp_ms)
@@ -109,8 +111,10 @@ class Round:
         )
         db.scripting = calls
         commands = running.decode(packed, db.limits.commands, db.rests)
-        result = pack(self._run(db, calls, commands, watched))
-        effects = pack(calls.effects) if calls.effects else b""
+        outcome = self._run(db, calls, commands, watched)
+        encode = pack_large if self.rests.meter.nbytes > LARGE_BYTES else pack
+        result = encode(outcome)
+        effects = encode(calls.effects) if calls.effects else b""
         place = self._place
         if effects:
             self._place += 1

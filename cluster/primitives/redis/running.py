@@ -29,6 +29,7 @@ PIPELINE_BYTES_MAX: Final = 256 << 10
 """After this much work, or so many bytes of replies, a request begins no further command."""
 _LONG_BYTES: Final = 1 << 20
 """A longer request is decoded with rests."""
+_JOINED: Final = b"\xdd\x00\x00\x00"
 
 NOT_YET: Final[Result] = (0, REPLIES, ())
 CHANGED: Final[Result] = (int(Reason.CAS_MISMATCH), b"a watched key has changed")
@@ -148,6 +149,16 @@ def decode(
             if type(word) is not bytes:
                 return None
     return commands
+
+
+def joined_header(count: int) -> bytes:
+    """Marks a read with up to 255 commands of different clients. It is an array's header that is
+    longer than necessary, so every release decodes it."""
+    return _JOINED + bytes((count,))
+
+
+def is_joined(packed: bytes) -> bool:
+    return packed.startswith(_JOINED)
 
 
 def is_here(db: Database, commands: tuple[Words, ...], context: Context) -> bool:

@@ -6,6 +6,8 @@ from math import inf
 from time import perf_counter, thread_time
 from typing import TYPE_CHECKING, Final
 
+from cluster.state.rests import Meter
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -43,11 +45,15 @@ class Stopwatch:
         "_rest",
         "_sample_at",
         "_seconds",
+        "meter",
         "scale",
         "used",
     )
 
-    def __init__(self, seconds: float, rest: Callable[[], None] | None = None) -> None:
+    def __init__(
+        self, seconds: float, rest: Callable[[], None] | None = None, meter: Meter | None = None
+    ) -> None:
+        self.meter = meter or Meter()
         self._seconds = seconds
         self.scale = 1.0
         """What the limits of time, instructions and memory are multiplied by."""

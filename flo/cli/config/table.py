@@ -251,6 +251,15 @@ def _limit(name: str, kind: Kind, default: float, text: str) -> Setting:
 _KIB, _MIB = 1 << 10, 1 << 20
 
 _LIMITS = (
+    Setting(
+        "limits",
+        "memory_bytes_max",
+        Kind.BYTES,
+        2 << 30,
+        "Memory budget. Unless it is given, a smaller cgroup or machine lowers it. The defaults of"
+        " `requests_bytes_max`, `answers_bytes_max` and `calls_bytes_max` scale with it.",
+        least=256 * _MIB,
+    ),
     _limit(
         "value_bytes_max",
         Kind.BYTES,

@@ -12,7 +12,7 @@ from cluster.partition.store_pace import Rest, StorePace
 from cluster.primitives.table import new_machine
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import LmdbStore
-from cluster.util.read_ahead import memory_bytes
+from cluster.util.system_memory import memory_bytes
 from flo._util.system import IS_LINUX
 from tests.unit.node.kit import ManualClock
 

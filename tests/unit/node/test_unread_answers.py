@@ -7,6 +7,7 @@ import pytest
 from cluster.config.node import Limits
 from cluster.doors.client_answers import ClientAnswers
 from cluster.doors.door import Received
+from cluster.gate.admission import Admission
 from cluster.gate.ask import Asker
 from cluster.gate.gate import Gate
 from cluster.util.byte_budget import Room
@@ -68,14 +69,48 @@ def test_reads_are_refused_and_writes_run_when_too_much_is_unread(op):
         return
     hooks = {"on_flush": list, "on_stall": list, "on_silence": list}
     answers = ClientAnswers(FullNode(), Transport(), Gate().own_caller("flo"), **hooks)
+    assert answers.has_room(16 << 10), "a client with nothing unread gets short answers"
+    answers.reply(bytes(16 << 10))
     # Compiled code checks the types of the names that it needs to give a task back.
     fields = (b"" if name in ("namespace", "worker") else 0 for name in op.request._fields)
     body = tuple.__new__(op.request, fields)
     encode = partial(encode_answer, revision, 1, op)
     answers.run(Received(body, None, Asker(), encode), Router(answer))
-    (slot,) = answers._slots
+    _, slot = answers._slots
     status = RESPONSE_HEADER.unpack(slot.frame[: RESPONSE_HEADER.size])[5]
     of_node = ("cluster.partition_table", "cluster.status", "secret.seal", "secret.open")
     of_cluster = ("cluster.node_list", "cluster.identity", "backup.plan")
     has_content = op.kind == "read" or op.name in (*of_node, *of_cluster)
     assert (status == Status.OVERLOADED) == has_content
+
+
+class SlowTransport:
+    unsent = 0
+
+    def is_closing(self):
+        return False
+
+    def write(self, data):
+        self.data, self.unsent = data, len(data)
+
+    def get_write_buffer_size(self):
+        return self.unsent
+
+
+def test_a_long_answer_counts_until_its_end_and_an_excess_one_is_in_a_file(tmp_path, monkeypatch):
+    monkeypatch.setattr("cluster.util.spill.FREE_BYTES_MIN", 0)
+    node, answer = FullNode(), b"x" * (9 << 20)
+    node.router = Router(None)
+    node.router.admission = Admission(node.limits)
+    node.router.admission.memory.spill_folder = tmp_path
+    hooks = {"on_flush": list, "on_stall": list, "on_silence": list}
+    for kind in (bytes, memoryview):
+        transport = SlowTransport()
+        answers = ClientAnswers(node, transport, Gate().own_caller("flo"), **hooks)
+        answers.reply(answer)
+        answers.flush()
+        assert (type(transport.data), bytes(transport.data)) == (kind, answer)
+    for transport.unsent, counted in ((1 << 20, 2), (0, 1)):
+        answers.count()
+        assert node.unread.large_taken == counted * len(answer)
+    assert not list(tmp_path.iterdir())

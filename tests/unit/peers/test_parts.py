@@ -81,3 +81,36 @@ async def test_only_a_peer_of_level_19_gets_parts(level):
     finally:
         await two.close()
         await one.close()
+
+
+async def test_a_large_message_waits_for_memory_and_others_pass(tmp_path, monkeypatch):
+    monkeypatch.setattr("cluster.util.spill.FREE_BYTES_MIN", 0)
+    first, second = Recorder(), Recorder()
+    one = network(1, first, {2: NOWHERE}, level=LARGE_REDIS)
+    await one.start()
+    two = network(2, second, {1: one.listen_address}, level=LARGE_REDIS)
+    one.memory.bytes_max = two.memory.bytes_max = 1
+    two.memory.spill_folder = tmp_path
+    await two.start()
+    try:
+        await first.saw("connected")
+        await second.saw("connected")
+        assert one.memory.claim_for_read("read", 1 << 30, 0.0)
+        large = [[kind, bytes(8 << 20)] for kind in (7, 8)]
+        for message in large:
+            assert two.send_large(1, message, 8 << 20)
+        for count in range(1, 40):
+            two.send(1, [9])
+            two.flush()
+            await first.saw("messages", times=count)
+        assert first.messages() == [[9]] * 39
+        assert two.memory.sending == 16 << 20
+        one.memory.release("read")
+        await first.saw("messages", times=41)
+        assert first.messages()[39:] == large
+        assert (one.memory.claimed, two.memory.sending) == (0, 0)
+        assert two.send_large(1, large[0], 8 << 20)
+    finally:
+        await two.close()
+        await one.close()
+    assert (one.memory.claimed, two.memory.sending) == (0, 0)

@@ -10,6 +10,7 @@ from contextlib import aclosing
 
 from cluster.engine.ironflow.calls import Call, Message, Reply, invalid, not_found
 from cluster.engine.ironflow.entities.reads import origin_of
+from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.values import number_in, time_ms, time_text
 from flo._validation.checks import within
 from flo.functions._sourcing.event_search import backwards, end_of_ms, find_event
@@ -122,6 +123,7 @@ async def _page(
                     return events, ends, True
                 events.append(_described(record, *found))
                 size += len(record.payload)
+                await reply_grows_to(size)
             ends = [ends[0] if ends else record.id, record.id]
     return events, ends, False
 

@@ -5,6 +5,7 @@ from contextlib import aclosing
 from cluster.engine.ironflow.calls import Call, Message
 from cluster.engine.ironflow.entities.reads import origin_of, span_of
 from cluster.engine.ironflow.entities.writes import existing
+from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.runs import steps
 from cluster.engine.ironflow.runs.runs import status_of
 from flo._validation.checks import within
@@ -98,6 +99,7 @@ async def get_history(call: Call, request: Message) -> Message:
                 cursor = event.entity.version
                 break
             page.size += len(record)
+            await reply_grows_to(page.size)
             if since_ms <= event.time_ms <= until_ms:
                 await page.add(event, data, event.entity.version)
     return {

@@ -5,6 +5,7 @@ from contextlib import aclosing
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, invalid
 from cluster.engine.ironflow.entities.writes import existing
+from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.runs import runs
 from cluster.engine.ironflow.runs.inputs import event_of_run
 from cluster.engine.ironflow.values import number_in, time_text
@@ -24,6 +25,7 @@ VALUES_MAX = 1_000_000
 STREAMS_MAX = 10_000
 LOOKED_AT_MAX = 200_000
 
+_VALUE_BYTES = 32
 _STREAMS = 1000
 _COUNTED_MAX = 10_000
 """Behind a full page, a listing reads so many more entities for its total."""
@@ -62,6 +64,7 @@ async def _all(entity: Entity, versions: range) -> AsyncGenerator[tuple[Event, o
         async for record in records:
             event, data = decode_event(record)
             size, values = size + len(record), values + event.data.count(b",") + 1
+            await reply_grows_to(size + _VALUE_BYTES * values)
             if size > REPLY_BYTES_MAX or values > VALUES_MAX:
                 raise too_much
             yield event, data

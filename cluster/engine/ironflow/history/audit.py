@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, invalid
 from cluster.engine.ironflow.history.trails import Filter, Page, after, filter_of, trail
+from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.runs import definitions, run_lists, runs
 from cluster.engine.ironflow.values import number_in
 from flo.exceptions import NotFoundError
@@ -72,6 +73,7 @@ async def _histories(
             size += len(history.run.input) + len(history.run.output)
             size += sum([len(step.output) for step in history.steps])
             size += sum([len(note.detail) for note in history.notes.values()])
+            await reply_grows_to(size)
             yield history, behind
 
 

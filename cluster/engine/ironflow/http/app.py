@@ -29,6 +29,7 @@ from cluster.engine.ironflow.http.bodies import Body, Budget, GoneError, Receive
 from cluster.engine.ironflow.http.exchange import Exchange, Headers, Send
 from cluster.engine.ironflow.http.probes import Counts
 from cluster.engine.ironflow.http.routing import Router, query_of
+from cluster.engine.ironflow.large_replies import LARGE_REPLIES_MAX, ReplyPermit
 from flo.functions._store.gateway import Gateway
 from flo.web._guard import Guard
 
@@ -75,6 +76,7 @@ class Api:
         self._common: Headers = [*_ALWAYS, (b"vary", b"Origin")] if origins else _ALWAYS
         self._parts: dict[object, object] = {}
         self._budget = Budget()
+        self._permits = asyncio.Semaphore(LARGE_REPLIES_MAX)
         self._counts = self.part(Counts)
         self.tasks: set[asyncio.Task[None]] = set()
         """Those of `spawn`; the server ends them."""
@@ -113,6 +115,7 @@ class Api:
     async def __call__(self, scope: Mapping[str, Any], receive: Receive, send: Send) -> None:
         began, counts = perf_counter(), self._counts
         exchange = Exchange(scope, receive, send, Body(self._budget))
+        permit = ReplyPermit(self._permits)
         on_start = scope.get("state", {}).get(ON_START)
         admission = Admission(self.porter, scope)
         self._admissions.add(admission)
@@ -134,6 +137,7 @@ class Api:
             admission.leave()
             self._admissions.discard(admission)
             exchange.body.release()
+            permit.release()
             counts.under_way -= 1
             counts.note(exchange.name, exchange.status, perf_counter() - began)
 

@@ -23,6 +23,7 @@ from cluster.engine.ironflow.kv import sweep as kv_sweep
 from cluster.engine.ironflow.kv.rows import Entry, Settings
 from cluster.engine.ironflow.kv.store import Store, condition_of, key_of, no_bucket
 from cluster.engine.ironflow.kv.watch import Watcher, refusal
+from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.values import field, load_object, time_text
 from flo.exceptions import ConflictError
 from flo.functions._sourcing.wildcards import Pattern
@@ -92,6 +93,7 @@ async def list_keys(call: Call) -> Reply:
         if head.is_live and pattern.fits(key):
             keys.append(key)
             size += len(key.encode()) + 3
+            await reply_grows_to(size)
             if size > _LISTED_BYTES_MAX:
                 raise invalid(
                     f"the keys have more than {_LISTED_BYTES_MAX >> 20} MiB: narrow the filter"

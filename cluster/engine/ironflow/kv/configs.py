@@ -6,6 +6,7 @@ from cluster.engine.ironflow.calls import Call, Message, Reply, Rest, Route, Wat
 from cluster.engine.ironflow.kv.rows import CONFIG, PUT, Entry
 from cluster.engine.ironflow.kv.store import READS_MAX, Store, condition_of, key_of
 from cluster.engine.ironflow.kv.watch import Watcher
+from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.values import dump, load_object, stored, time_text
 
 _LISTED_BYTES_MAX = 16 << 20
@@ -18,6 +19,7 @@ async def list_configs(call: Call) -> Reply:
     for at in range(0, len(heads), READS_MAX):
         for entry in await store.get_all(heads[at : at + READS_MAX]):
             size += len(entry.value)
+            await reply_grows_to(size)
             if entry.operation == PUT:
                 listed.append(_shown(entry) if size <= _LISTED_BYTES_MAX else _summary(entry))
     return Reply({"configs": listed, "count": len(listed)})

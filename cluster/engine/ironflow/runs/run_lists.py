@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import Call, Message, Reply, Rest, Route, Rpc, invalid
+from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.runs import functions, runs, workers
 from cluster.engine.ironflow.runs.inputs import event_id_of
 from cluster.engine.ironflow.values import number_in
@@ -221,6 +222,7 @@ async def _described(gateway: Gateway, found: list[wire.RunSummary]) -> tuple[li
             if details is not None:
                 shown.append(await runs.described(gateway, details))
                 room -= len(details.input) + len(details.output)
+                await reply_grows_to(PAGE_BYTES - room)
                 if room < 0:
                     return shown, count
     return shown, len(found)

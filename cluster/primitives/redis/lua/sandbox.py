@@ -246,6 +246,7 @@ class Sandbox:
         if self._failure is not None:
             return True
         try:
+            self._watch.meter.at_least(self._memory_used() - self._memory_start)
             is_late = self._watch.is_late()
         except BaseException as failure:
             self._failure = failure

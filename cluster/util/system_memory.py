@@ -1,0 +1,31 @@
+"""The memory that this process may have, and what it has."""
+
+import mmap
+import os
+from contextlib import suppress
+from pathlib import Path
+
+
+def memory_bytes(root: Path = Path("/")) -> int:
+    """The machine's memory, or the lowest limit of this process's cgroups and their ancestors."""
+    least = os.sysconf("SC_PHYS_PAGES") * mmap.PAGESIZE
+    with suppress(OSError):
+        for line in os.fsdecode((root / "proc/self/cgroup").read_bytes()).splitlines():
+            _, controllers, path = line.split(":", 2)
+            if controllers and "memory" not in controllers.split(","):
+                continue
+            names = ["memory.limit_in_bytes"] if controllers else ["memory.max", "memory.high"]
+            own = Path(path.lstrip("/"))
+            for file in [folder / name for folder in [own, *own.parents] for name in names]:
+                with suppress(OSError, ValueError):  # No limit, or one outside this container.
+                    limit = root / "sys/fs/cgroup" / controllers / file
+                    least = min(least, int(limit.read_text()))
+    return least
+
+
+def anonymous_bytes() -> int:
+    """Resident memory without the pages of files; 0 where the system does not tell."""
+    with suppress(OSError):
+        _, resident, of_files = Path("/proc/self/statm").read_text().split()[:3]
+        return (int(resident) - int(of_files)) * mmap.PAGESIZE
+    return 0

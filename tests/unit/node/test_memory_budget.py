@@ -1,0 +1,234 @@
+"""Large work stays within the node's memory budget, ends, and lets small work pass."""
+
+import asyncio
+from random import Random
+
+import pytest
+
+from cluster.config.limits import Limits
+from cluster.doors.resp.client import Space
+from cluster.doors.resp.in_flight import InFlight
+from cluster.doors.resp.partial_replies import PartialReplies
+from cluster.doors.resp.pool import Pool
+from cluster.doors.resp.steps import request
+from cluster.engine.ironflow.large_replies import ReplyPermit, reply_grows_to
+from cluster.errors import ConfigError
+from cluster.gate.refusals import SCANS_FULL
+from cluster.partition.long_reads import MEMORY_WAIT_S
+from cluster.primitives.redis.replies import bulks
+from cluster.state.commands import REPLIES
+from cluster.state.sessions import Sessions
+from cluster.storage.lmdb_store import LmdbStore
+from cluster.storage.wal_config import WalConfig
+from cluster.util.byte_budget import Room
+from flo.wire.messages.redis import RedisReplies
+from tests.support.resting import rest_everywhere
+from tests.unit.node.resp_kit import Connection
+from tests.unit.node.small_cluster import SmallCluster
+
+MIB = 1 << 20
+ITEMS = [b"%0500d" % number for number in range(40)]
+WHOLE = "LRANGE list 0 -1"
+SCRIPT = "redis.call('incr', 'runs') return redis.call('lrange', 'list', 0, -1)"
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    """Node 1 leads all. Four databases have a list that exceeds its budget."""
+    rest_everywhere(monkeypatch, steps=2)
+    cluster = SmallCluster(owners=(1,) * 4, wal_config=WalConfig(segment_bytes=8 << 20))
+    cluster.nodes[1].forwarding.routes.tokens[2] = 2
+    for number in range(4):
+        Connection(cluster)(f"SELECT {number}", ["RPUSH", "list", *ITEMS], "SET runs 0")
+    monkeypatch.setattr("cluster.util.memory_budget.SMALL_WORK_BYTES", 1000)
+    monkeypatch.setattr("cluster.partition.applying.LARGE_ENTRY_BYTES", 10_000)
+    cluster.nodes[1].router.admission.memory.bytes_max = 15_000
+    return cluster
+
+
+@pytest.fixture
+def memory(cluster):
+    return cluster.nodes[1].router.admission.memory
+
+
+def send(cluster, command, database=0, node=1):
+    client = Connection(cluster, node).send(f"SELECT {database}")
+    client.replies.clear()
+    return client.send(command)
+
+
+def turn(cluster):
+    while cluster.on_wire:
+        cluster.step()
+    for node in cluster.nodes.values():
+        for partition in node.partitions.values():
+            node.turns.request(partition)
+        for _ in range(len(node.callbacks)):
+            node.callbacks.popleft()()
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_all_large_work_ends_within_the_budget(cluster, memory, seed):
+    rng, clients, peak, runs = Random(seed), [], 0, [0] * 4
+    for _ in range(5000):
+        if len(clients) < 24 and rng.random() < 0.5:
+            database, count = rng.randrange(4), rng.randrange(1, 41)
+            command, reply = rng.choice(
+                [
+                    (f"LRANGE list 0 {count - 1}", ITEMS[:count]),
+                    (["EVAL", SCRIPT, 0], ITEMS),
+                    (["RPUSH", len(clients), *ITEMS[:count]], count),
+                ]
+            )
+            runs[database] += command[0] == "EVAL"
+            clients.append((send(cluster, command, database, rng.choice((1, 2))), reply))
+        turn(cluster)
+        partitions = cluster.nodes[1].partitions.values()
+        reads = [read for each in partitions for read, _ in each._reads.long._running]
+        sizes = sorted(read.meter.nbytes for read in reads if read.meter.nbytes > 1000)
+        assert sum(sizes[:-1]) <= memory.bytes_max
+        peak = max(peak, memory.claimed)
+        if len(clients) == 24 and all(client.replies for client, _ in clients):
+            break
+    cluster.settle()
+    assert [client.replies for client, _ in clients] == [[reply] for _, reply in clients]
+    assert [int(Connection(cluster)(f"SELECT {n}", "GET runs")) for n in range(4)] == runs
+    assert peak > memory.bytes_max
+    assert (memory.claimed, memory.large_entries) == (0, [])
+
+
+def test_one_large_entry_is_applied_at_a_time_even_without_memory(cluster, memory):
+    memory.claim_for_link("link", MIB, list)
+    clients, most = [send(cluster, ["SADD", "set", *ITEMS], number) for number in range(4)], 0
+    for _ in range(2000):
+        waiting = {each: each._replica.unstored_bytes for each in memory.large_entries[2:]}
+        turn(cluster)
+        assert all(each._replica.unstored_bytes == was for each, was in waiting.items())
+        most = max(most, len(waiting))
+        if all(each.replies for each in clients):
+            break
+    assert most
+    assert [each.replies for each in clients] == [[40]] * 4
+
+
+def test_a_large_read_waits_for_slow_readers_and_a_small_one_does_not(cluster, memory):
+    memory.unread.large_taken = MIB
+    node, large, small = cluster.nodes[1], [], []
+    pool = Pool(node.router, node.callbacks.append, InFlight(node.dispatcher))
+    space = Space(b"redis0", 4)
+    pool.run(request(space, space.partition, tuple(WHOLE.encode().split())), large.append)
+    pool.run(request(space, space.partition, (b"LLEN", b"list")), small.append)
+    cluster.settle()
+    assert (large, small, memory.claimed) == ([], [RedisReplies((b":40\r\n",))], 0)
+    memory.unread.large_taken = 0
+    cluster.tick()
+    assert large[0].replies[0].startswith(b"*40\r\n")
+
+
+def test_a_read_that_finds_no_memory_is_refused_in_the_end(cluster, memory):
+    memory.sending = MIB
+    client = send(cluster, WHOLE, node=2)
+    for _ in range(int(10 * MEMORY_WAIT_S) + 3):
+        cluster.tick(0.1)
+    assert client.replies[0].message.startswith("LOADING not run: other large reads")
+    memory.sending = 0
+    assert Connection(cluster)(WHOLE) == ITEMS
+    memory.is_exhausted = lambda: True
+    assert "ask for less at once" in Connection(cluster)(WHOLE).message
+    assert (memory.refused, memory.claimed) == (2, 0)
+
+
+def test_a_stopped_replica_gives_its_memory_back(cluster, memory):
+    for number in range(4):
+        for command in (WHOLE, WHOLE, ["SADD", "set", *ITEMS] if number else ["EVAL", SCRIPT, 0]):
+            send(cluster, command, number)
+    for _ in range(200):
+        if not memory.large_entries:
+            turn(cluster)
+    assert memory.large_entries
+    for partition in cluster.nodes[1].partitions.values():
+        partition.retire("stopped")
+    assert memory.claimed == 0
+    assert memory.claim_for_read("next", MIB, cluster.clock.monotonic() + 1)
+
+
+def test_the_first_of_several_spread_reads_keeps_its_replies():
+    room, part = Room(2 * MIB), RedisReplies((bytes(MIB),))
+    first, second = PartialReplies(room), PartialReplies(room)
+    for place in range(3):
+        first.add(place, part, is_counted=True)
+        second.add(place, part, is_counted=True)
+    assert room.large_taken == 3 * MIB
+    assert (first.take(), second.take(), room.large_taken) == ([part] * 3, [SCANS_FULL] * 3, 0)
+
+
+def test_a_large_result_of_a_session_is_read_from_its_row(tmp_path):
+    store, sessions = LmdbStore(tmp_path, boot_id="boot"), Sessions()
+    result = (0, REPLIES, (bytes(2 * MIB),))
+    with store.write() as txn:
+        sessions.begin(txn, 1, 1)
+        number = sessions.open(7)[1]
+        sessions.keep(number, 1, result)
+        sessions.end()
+        sessions.finish(txn)
+        for _ in range(2):
+            assert len(repr(sessions.recall(number, 1, 1))) < 100
+            assert sessions.admit(number, 1, 1) == result
+            sessions.load(txn, number)
+        assert sessions.admit(number, 2, 2) is None
+        assert sessions._sessions[number].nbytes == 0
+    store.close()
+
+
+@pytest.mark.parametrize(
+    ("given", "system", "expected"),
+    [
+        ({}, 1 << 20, (2048, 64, 128, 128)),
+        ({}, 1024, (1024, 32, 64, 64)),
+        ({}, 128, (128, 4, 32, 8)),
+        ({"memory_bytes_max": 4096 * MIB}, 1024, (4096, 128, 256, 256)),
+        ({"answers_bytes_max": 128 * MIB}, 1024, (1024, 32, 128, 64)),
+    ],
+)
+def test_budgets_follow_the_memory_unless_they_are_given(given, system, expected):
+    limits = Limits(**given).within(system * MIB)
+    for each, count in ((limits, 1), (limits.share(2, WalConfig()), 2)):
+        names = ("memory", "requests", "answers", "calls")
+        assert tuple(count * getattr(each, f"{n}_bytes_max") // MIB for n in names) == expected
+
+
+def test_little_memory_allows_fewer_words(cluster, monkeypatch):
+    assert Limits().within(1536 * MIB).redis_words_max(1) > 1 << 21
+    assert Limits().share(8, WalConfig()).redis_words_max(8) > 1 << 21
+    assert Limits().within(1024 * MIB).redis_words_max(1) == 1_073_152
+    monkeypatch.setattr(Limits, "redis_words_max", lambda *_: 30)
+    client = Connection(cluster)
+    assert "memory_bytes_max" in client(["SADD", "set", *[bytes(9000)] * 29]).message
+    assert "30 words" in client("MULTI", *["INCR n"] * 16, "EXEC").message
+
+
+def test_a_large_command_that_is_put_off_comes_again_whole(cluster):
+    door = Connection(cluster).door
+    (first,) = door.receive(bulks([b"RPUSH", b"list", *[bytes(MIB // 2)] * 5]))
+    assert first.encode(RedisReplies(())) == b""
+    assert [each.body for each in door.receive(b"")] == [first.body]
+
+
+async def test_large_replies_of_the_engine_are_built_in_turn():
+    permits, steps = asyncio.Semaphore(1), []
+
+    async def call(name, nbytes):
+        permit = ReplyPermit(permits)
+        for _ in range(2):
+            await reply_grows_to(nbytes)
+            steps.append(name)
+            await asyncio.sleep(0)
+        permit.release()
+
+    await asyncio.gather(call("a", 8 * MIB), call("b", 8 * MIB), call("s", 100))
+    assert "".join(steps) == "asasbb"
+
+
+def test_a_tiny_budget_is_refused():
+    with pytest.raises(ConfigError, match="at least 256 MiB"):
+        Limits(memory_bytes_max=1024)
