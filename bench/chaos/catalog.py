@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from bench.chaos.backlog_faults import BACKLOG_FAULTS
+from bench.chaos.damage_faults import DAMAGE_FAULTS
 from bench.chaos.deploy_faults import DEPLOY_FAULTS
 from bench.chaos.disk_faults import DISK_FAULTS
 from bench.chaos.engine_faults import AHEAD, ENGINE_FAULTS, LEAP
@@ -44,6 +45,7 @@ GROUPS: dict[str, Kinds] = {
     },
     "full-disk": DISK_FAULTS,
     "lost-disk": _of(MEMBER_FAULTS, "empty a directory"),
+    "bad-disk": DAMAGE_FAULTS,
     "power": POWER_FAULTS,
     "clock": _of(
         ENGINE_FAULTS,

@@ -11,7 +11,8 @@ import subprocess
 import sys
 import threading
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -78,6 +79,7 @@ class ChaosCluster(LocalCluster):
         self._awake: set[int] = set()
         """The nodes that have started, and that no fault has ended since."""
         self._leaving: set[int] = set()
+        self._may_crash: set[int] = set()
         self._starting = threading.Lock()
         self._is_closed = False
         for node in self.nodes:
@@ -181,9 +183,22 @@ class ChaosCluster(LocalCluster):
             waiting = select.poll()
             waiting.register(lines, select.POLLIN)
             is_ready = waiting.poll(PATIENCE_S * 1000) and b"flo node ready" in lines.readline()
-        if node not in self._leaving:
+        if node not in self._leaving | self._may_crash:
             assert is_ready, self.with_log(node, "did not start")
             self._awake.add(node)
+
+    @contextmanager
+    def may_crash(self, node: int) -> Iterator[None]:
+        """During the block, a stopped node may fail to start, or end by itself. Then it runs."""
+        self._may_crash.add(node)
+        yield
+        self._may_crash.remove(node)
+        self._awake.add(node)
+
+    def note(self, node: int, line: str) -> None:
+        """Adds a line to the log of a node."""
+        with self._log(node).open("a") as log:
+            print(line, file=log)
 
     def signal(self, node: int, number: signal.Signals) -> None:
         self.check_alive()

@@ -183,6 +183,11 @@ class PowerDisk:
             _empty(self._root)
             self._forget()
 
+    def sync(self) -> None:
+        """With the process dead, all that it wrote reaches the disk."""
+        with self._lock:
+            self._forget()
+
     def before_start(self) -> None:
         """What a former process has not synced stays at risk."""
         self.tidy()

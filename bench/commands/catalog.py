@@ -4,6 +4,7 @@ from bench.commands.access import access
 from bench.commands.backup import backup
 from bench.commands.collections import collections
 from bench.commands.costs import client_cost, idle, queue_length
+from bench.commands.damage import damage
 from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
 from bench.commands.http import http
@@ -28,6 +29,7 @@ COMMANDS = {
         *(run, compare, plot, peers, redis, http, access, runs, sleepers, find, workflows),
         *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
         *(liveness, backup, storage, idle, client_cost, queue_length, scaling, processes),
+        damage,
         libraries,
         memory,
         collections,

@@ -170,6 +170,14 @@ value_bytes_option = click.option(
     metavar="N",
     help="Bytes of a value or payload, up to 65536.",
 )
+directory_option = click.option(
+    "--dir",
+    "directory",
+    type=click.Path(exists=True, file_okay=False, writable=True, resolve_path=True, path_type=Path),
+    metavar="DIR",
+    help="Where the nodes keep their data meanwhile, on the disk that is to be measured;"
+    " without it the system's directory for temporary files.",
+)
 partitions_option = click.option(
     "--partitions", type=click.IntRange(1, 256), default=8, metavar="N", help="1 to 256."
 )
@@ -186,16 +194,7 @@ def cluster_options(command: _C) -> _C:
 def place_options(command: _C) -> _C:
     """The options of `cluster_options` except the cluster's size."""
     return together(
-        click.option(
-            "--dir",
-            "directory",
-            type=click.Path(
-                exists=True, file_okay=False, writable=True, resolve_path=True, path_type=Path
-            ),
-            metavar="DIR",
-            help="Where the nodes keep their data meanwhile, on the disk that is to be measured;"
-            " without it the system's directory for temporary files.",
-        ),
+        directory_option,
         click.option(
             "--setting",
             multiple=True,

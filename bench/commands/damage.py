@@ -1,0 +1,101 @@
+"""`flo bench damage`."""
+
+import logging
+from dataclasses import asdict
+from json import loads
+from pathlib import Path
+
+import click
+import uvloop
+
+from bench.commands.measurement import measurement
+from bench.commands.options import directory_option, json_option, keep, told_in_a_sentence
+from bench.damage.campaign import Plan, run_campaign
+from bench.damage.results import Result, table
+from bench.harness.progress import Progress
+
+
+@measurement("damage", "--trials 200 --json damage.json")
+@click.option(
+    "--trials", type=click.IntRange(1, 100_000), default=80, metavar="N", help="Up to 100000."
+)
+@click.option("--seed", type=click.IntRange(0), default=0, metavar="N", help="Of the first trial.")
+@click.option("--real", is_flag=True, help="Run `flo node` in place of embedded nodes.")
+@click.option(
+    "--jobs",
+    type=click.IntRange(1, 32),
+    default=4,
+    metavar="N",
+    help="Clusters that run at a time, up to 32.",
+)
+@click.option("--resume", is_flag=True, help="Skip the seeds that the file of --json has.")
+@click.option(
+    "--logs",
+    type=click.Path(exists=True, file_okay=False, writable=True, path_type=Path),
+    metavar="DIR",
+    help="Copy the files and logs of failed trials to this directory.",
+)
+@directory_option
+@json_option
+def damage(
+    *,
+    trials: int,
+    seed: int,
+    real: bool,
+    jobs: int,
+    resume: bool,
+    logs: Path | None,
+    directory: Path | None,
+    json: Path | None,
+) -> None:
+    """Damage a file on one of three nodes, and check every answer and a backup.
+
+    Each trial has a flipped bit, a zeroed or stale block, a truncated or deleted file, or an old
+    copy of the directory. A second node lags, and the seed chooses the start order.
+
+    Exit code 1 means a wrong answer, a lost write, a bad backup or no recovery. Damage that one
+    disk cannot detect is counted separately.
+    """
+    results = _resumed(json, real=real) if resume else []
+    seeds = sorted(set(range(seed, seed + trials)) - {each.seed for each in results})
+    progress = Progress(len(seeds))
+    logging.getLogger("flo").addHandler(logging.NullHandler())  # Clients warn of each killed node.
+
+    def report(result: Result) -> None:
+        results.append(result)
+        if result.is_failure:
+            progress.clear()
+            print(result, flush=True)
+        progress.doing("trials")
+        if len(results) % max(10, trials // 100) == 0:
+            keep(json, [asdict(each) for each in results])
+
+    try:
+        with told_in_a_sentence():
+            uvloop.run(run_campaign(seeds, Plan(real, jobs, directory, logs), report))
+    finally:
+        progress.clear()
+        keep(json, [asdict(each) for each in results])
+    print(table(results))
+    if failed := sum(each.is_failure for each in results):
+        raise click.ClickException(
+            f"{failed} failed: repeat one with --seed N --trials 1 --logs DIR"
+        )
+
+
+def _resumed(path: Path | None, *, real: bool) -> list[Result]:
+    if path is None:
+        raise click.UsageError("--resume needs --json with the file of the interrupted run")
+    if not path.exists():
+        return []
+    try:
+        document = loads(path.read_bytes())
+        was_real = document["header"]["settings"]["real"]
+        results = [Result(**row) for row in document["rows"]]
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise click.UsageError(
+            f"{path} has no results of this command: give another file"
+        ) from error
+    if was_real != real:
+        raise click.UsageError(f"{path} has the other kind of nodes: change --real or --json")
+    return results

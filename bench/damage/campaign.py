@@ -1,0 +1,72 @@
+"""Runs the trials of many seeds, several at a time."""
+
+import asyncio
+import shutil
+from collections.abc import Callable, Iterable
+from contextlib import closing
+from itertools import groupby
+from pathlib import Path
+from random import Random
+from tempfile import TemporaryDirectory, mkdtemp
+from typing import NamedTuple
+
+from bench.damage.baseline import prepare
+from bench.damage.nodes import Nodes
+from bench.damage.results import Result
+from bench.damage.trial import PATIENCE_S, Trial
+from flo import FloError
+
+SEEDS_PER_BASELINE = 20
+
+
+class Plan(NamedTuple):
+    are_real: bool = False
+    jobs: int = 1
+    directory: Path | None = None
+    failures: Path | None = None
+    """Gets the files and logs of failed trials."""
+
+
+async def run_campaign(seeds: Iterable[int], plan: Plan, report: Callable[[Result], None]) -> None:
+    """Raises RuntimeError if a cluster fails without damage."""
+    groups = groupby(seeds, lambda seed: seed // SEEDS_PER_BASELINE)
+
+    async def work() -> None:
+        for number, group in groups:
+            await _run_group(number, list(group), plan, report)
+
+    jobs = [asyncio.create_task(work()) for _ in range(plan.jobs)]
+    try:
+        await asyncio.gather(*jobs)
+    finally:
+        for job in jobs:
+            job.cancel()
+        await asyncio.wait(jobs)
+
+
+async def _run_group(
+    number: int, seeds: list[int], plan: Plan, report: Callable[[Result], None]
+) -> None:
+    """One after another, since the files of a baseline have the ports of its nodes."""
+    with (
+        TemporaryDirectory(prefix="flo-damage-", dir=plan.directory) as parent,
+        closing(Nodes(Path(parent, "trial"), are_real=plan.are_real)) as nodes,
+    ):
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                baseline = await prepare(nodes, Path(parent), Random(f"baseline {number}"))
+        except (TimeoutError, FloError, RuntimeError) as error:
+            nodes.close()
+            _keep(nodes, plan, seeds[0])
+            raise RuntimeError(f"seed {seeds[0]} failed before its damage: {error!r}") from error
+        for seed in seeds:
+            result = await Trial(seed, baseline, nodes).run()
+            if result.is_failure:
+                _keep(nodes, plan, seed)
+            report(result)
+
+
+def _keep(nodes: Nodes, plan: Plan, seed: int) -> None:
+    if plan.failures is not None:
+        target = mkdtemp(prefix=f"seed-{seed}-", dir=plan.failures)
+        shutil.copytree(nodes.directory, target, dirs_exist_ok=True)
