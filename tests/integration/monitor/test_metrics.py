@@ -56,6 +56,8 @@ async def test_both_formats_have_every_metric_and_pass_the_checks(three: Watched
     async with three.client() as client:
         for name in ODD_NAMES:
             await client.queue.enqueue(name, b"x")
+            await client.queue.set_limits(name, max_messages=9, max_bytes=9)
+        await client.namespaces.set_limit("default", max_bytes=1 << 30)
         await client.stream.append("events", b"x")
         await client.stream.group_create("events", "mail")
         await client.start(App(edition=2).function(name="welcome")(lambda: None))
