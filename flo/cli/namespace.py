@@ -4,14 +4,14 @@ from dataclasses import asdict
 
 import click
 
-from flo._util.display import moment, now_ms, size
+from flo._util.display import moment, now_ms
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.groups import Group
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import limit_option
 from flo.cli.common.progress import Progress
-from flo.cli.common.quotas import max_bytes_of
+from flo.cli.common.quotas import max_bytes_of, size
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.cli.config.values import ValueProblemError, bytes_of

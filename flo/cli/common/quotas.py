@@ -2,6 +2,7 @@
 
 import click
 
+from flo._util import display
 from flo.cli.config.values import ValueProblemError, bytes_of
 from flo.wire.limits import QUOTA_MAX
 
@@ -18,3 +19,9 @@ def max_bytes_of(_ctx: click.Context, _param: click.Parameter, value: str | None
     if nbytes > QUOTA_MAX:
         raise click.BadParameter(f"at most {QUOTA_MAX} bytes; 0 removes the limit")
     return nbytes
+
+
+def size(nbytes: int) -> str:
+    if 0 < nbytes < 1 << 10:
+        return f"{nbytes} B"
+    return f"{nbytes / (1 << 30):,.1f} GiB" if nbytes >= 1 << 30 else display.size(nbytes)

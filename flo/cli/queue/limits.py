@@ -5,12 +5,11 @@ from dataclasses import asdict
 
 import click
 
-from flo._util.display import size
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import limit_option, number_option, prefix_argument
-from flo.cli.common.quotas import max_bytes_of
+from flo.cli.common.quotas import max_bytes_of, size
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.queue.settings import find_queues
 from flo.client import FloClient
