@@ -19,7 +19,7 @@ from flo import App, FloClient, StreamReadOptions, StreamTrimOptions
 
 ITEM_BYTES = 48_000
 _PRODUCERS = 4
-_REFUSALS = 3
+_REFUSALS = 2
 """In a row, after which a producer looks whether the cluster is full."""
 _ADD_MS = 1000
 _BATCH = 16
@@ -142,7 +142,7 @@ class RunBacklog(Backlog):
         super().__init__(reach, client)
         self._app = App(self.name, edition=2)
 
-        @self._app.function(name=self.name, keep=1, attempts=100)
+        @self._app.function(name=self.name, attempts=100)
         async def job(item: str) -> None:
             self._note(item)
 
@@ -154,6 +154,7 @@ class RunBacklog(Backlog):
 
     async def _drain(self) -> None:
         async def are_gone() -> bool:
+            await insist(partial(self._client.runs.delete, self.name))
             functions = await insist(self._client.runs.functions)
             return not any(
                 sum(each.counts.values()) for each in functions if each.name == self.name
@@ -162,7 +163,7 @@ class RunBacklog(Backlog):
         async with self._client.new_worker(self._app, concurrency=_BATCH) as worker:
             working = asyncio.create_task(worker.start())
             try:
-                await eventually("the runs of the backlog have ended and expired", are_gone)
+                await eventually("the runs of the backlog have ended and are deleted", are_gone)
             finally:
                 worker.stop()
                 await working

@@ -59,6 +59,8 @@ class StreamedSnapshots:
                 stream.info = SnapshotInfo(stream.index, stream.term, *stream.measured.result())
             except (OSError, CorruptState) as error:
                 self._close(number)
+                if isinstance(error, CorruptState) and stream.partition is partition:
+                    partition.stop_damaged(str(error))
                 raise OSError(f"its state cannot be copied: {error}") from error
         return stream.info
 

@@ -237,8 +237,14 @@ class Wal:
         return len(self._ends) * self._config.segment_bytes
 
     @property
-    def spare_bytes(self) -> int:
-        return self._pool.spare_count * self._config.segment_bytes
+    def bytes_on_disk(self) -> int:
+        """With the spare segments, and those that wait to be released."""
+        return self._pool.file_count * self._config.segment_bytes
+
+    @property
+    def has_oversized_segment(self) -> bool:
+        """Whether the oldest one is from a time of larger segments, which the sizes here ignore."""
+        return next(iter(self._ends.values()), 0) > self.segment_bytes
 
     def keep_one_spare(self, *, is_on: bool) -> None:
         """Has `release` recycle only one segment, since the states need the space."""

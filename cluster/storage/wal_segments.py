@@ -73,8 +73,9 @@ class SegmentPool:
         return bool(self._spares)
 
     @property
-    def spare_count(self) -> int:
-        return len(self._spares)
+    def file_count(self) -> int:
+        """With the one that is being created."""
+        return self._last + 1 - self._oldest + (self._lock.locked() and not self._spares)
 
     def wants_segment(self) -> bool:
         """Whether `prepare` should be called: no segment is ready, and none is being created."""

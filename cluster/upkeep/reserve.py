@@ -119,7 +119,7 @@ class Reserve:
         return Watermarks(
             free=free - unstored,
             data=self._parts.state_bytes() + unstored + snapshots,
-            log=wal.bytes_in_use + wal.spare_bytes,
+            log=wal.bytes_on_disk,
             segment=wal.segment_bytes,
             log_limit=self._config.limits.log_bytes_max,
         )
@@ -138,6 +138,7 @@ class Reserve:
     def _limit_compaction(self, marks: Watermarks) -> None:
         limits = self._limits
         is_critical = self.pressure == SPACE_CRITICAL
+        is_critical = is_critical or (marks.is_tight and self._wal.has_oversized_segment)
         limits.is_tight = marks.is_tight
         limits.log_bytes = marks.segment if is_critical else marks.log_max
         spare = 0 if is_critical else max(0, marks.headroom) // 4 + marks.reserve // 4

@@ -8,6 +8,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from cluster.control.topology import CONTROL
+from cluster.state.errors import CorruptState
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.upkeep.space import space_of
 
@@ -33,7 +34,6 @@ class SpareSnapshots:
         self._wal = wal
         self._given_up = given_up
         self._checking: tuple[Partition, PinnedState, Future[None]] | None = None
-        self._damaged: dict[int, Partition] = {}
 
     def look(self, marks: "Watermarks", is_replaceable: "Callable[[int], bool]") -> None:
         if self._checking is not None:
@@ -55,7 +55,7 @@ class SpareSnapshots:
         self._given_up &= alone
         for number in alone - self._given_up:
             partition = self._partitions[number]
-            if not partition.broken and self._damaged.get(number) is not partition:
+            if not partition.broken and not partition.damage:
                 needed = space_of(partition).live_bytes + marks.reserve // 4
                 if needed > min(marks.headroom, marks.free - marks.reserve // 2):
                     self._begin_check(partition)
@@ -75,9 +75,10 @@ class SpareSnapshots:
     def _end_check(self, partition: "Partition", state: "PinnedState", job: "Future[None]") -> None:
         self._checking, number = None, partition.partition_id
         state.close()
-        if job.exception() is not None:
-            self._damaged[number] = partition
-            logger.error("partition %d keeps snapshot and log: %s", number, job.exception())
+        error = job.exception()
+        if isinstance(error, CorruptState) and not partition.broken:
+            partition.stop_damaged(str(error))  # Snapshot and log rebuild it.
+        if error is not None or partition.broken:
             return
         if not self._given_up:
             logger.warning(

@@ -63,8 +63,8 @@ groups:
           severity: critical
           page: "true"
         annotations:
-          summary: "{{ $labels.job }}: a node has no space for its state or log"
-          description: "Run `flo doctor`. To do: free space; the node then resumes automatically."
+          summary: "{{ $labels.job }}: a disk is at its reserve, or has no space for the state or the log"
+          description: "Run `flo doctor`. To do: consume or delete data, or free space; the node then resumes automatically."
       - alert: FloMapFull
         expr: max by (job, code) (flo_findings{code="map_full"}) > 0
         for: 1m
@@ -425,6 +425,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: round trips between two nodes have taken more than 100 ms for a minute"
           description: "Run `flo doctor`. To do: if that is not intended, check the network and the load of the nodes."
+      - alert: FloDiskLow
+        expr: max by (job, code) (flo_findings{code="disk_low"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a disk is close to its reserve, or has no space for the snapshots that its node keeps"
+          description: "Run `flo doctor`. To do: consume or delete data, or enlarge the disk."
       - alert: FloNoRoomToCompact
         expr: max by (job, code) (flo_findings{code="no_room_to_compact"}) > 0
         for: 5m

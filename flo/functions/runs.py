@@ -9,7 +9,7 @@ from flo._rpc.caller import Caller
 from flo._validation.checks import within
 from flo._validation.names import encode_text
 from flo.functions._history.conversions import function_of, status_of
-from flo.functions._search.bulk import BulkCancel, BulkRetry
+from flo.functions._search.bulk import BulkCancel, BulkDelete, BulkRetry
 from flo.functions._search.filters import filter_of
 from flo.functions._search.listing import functions_by_name, newest
 from flo.functions._store.arguments import id_of
@@ -167,3 +167,38 @@ class RunOperations:
         bulk = BulkCancel(self._gateway, wanted, dry_run=dry_run)
         bulk.reason = encode_text(reason, "reason")[:TEXT_BYTES_MAX]
         return await bulk.run(on_progress)
+
+    async def delete(
+        self,
+        function: Function[Any, Any] | str | None = None,
+        *,
+        states: Iterable[str] = (),
+        key: str | None = None,
+        labels: Mapping[str, object] | None = None,
+        since: int | datetime | None = None,
+        until: int | datetime | None = None,
+        dry_run: bool = False,
+        on_progress: Callable[[BulkResult], object] | None = None,
+    ) -> BulkResult:
+        """Deletes each ended run that matches a filter as of `list`, before its `keep` has passed.
+
+        This frees its disk space, and its key can start a new run. `dry_run` and `on_progress` are
+        as for `retry`.
+
+        Raises ValidationError without any filter.
+
+        Example:
+            run = await client.start(greet, "Ada", key="greeting-9", delay="1h")
+            await run.cancel()
+            print((await client.runs.delete(key="greeting-9")).changed)  # 1
+        """
+        wanted = filter_of(
+            self._gateway.namespace,
+            function,
+            states=states,
+            key=key,
+            labels=labels,
+            since=since,
+            until=until,
+        )
+        return await BulkDelete(self._gateway, wanted, dry_run=dry_run).run(on_progress)

@@ -129,6 +129,43 @@ class RunOperations:
             )
         )
 
+    def delete(
+        self,
+        function: Function[Any, Any] | str | None = None,
+        *,
+        states: Iterable[str] = (),
+        key: str | None = None,
+        labels: Mapping[str, object] | None = None,
+        since: int | datetime | None = None,
+        until: int | datetime | None = None,
+        dry_run: bool = False,
+        on_progress: Callable[[BulkResult], object] | None = None,
+    ) -> BulkResult:
+        """Deletes each ended run that matches a filter as of `list`, before its `keep` has passed.
+
+        This frees its disk space, and its key can start a new run. `dry_run` and `on_progress` are
+        as for `retry`.
+
+        Raises ValidationError without any filter.
+
+        Example:
+            run = client.start(greet, "Ada", key="greeting-9", delay="1h")
+            run.cancel()
+            print((client.runs.delete(key="greeting-9")).changed)  # 1
+        """
+        return self._runner.run(
+            self._wrapped.delete(
+                function,
+                states=states,
+                key=key,
+                labels=labels,
+                since=since,
+                until=until,
+                dry_run=dry_run,
+                on_progress=on_progress,
+            )
+        )
+
     def list(
         self,
         function: Function[Any, Any] | str | None = None,

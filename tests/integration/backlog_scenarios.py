@@ -64,7 +64,7 @@ async def backup_while_full(cluster):
         backlog = QueueBacklog(reach, client)
         await backlog.fill(partial(is_full, cluster))
         for words in (
-            ("backup", "create", backup, "--endpoint", cluster.endpoints),
+            ("backup", "create", backup, "--host", cluster.endpoints),
             ("backup", "check", backup),
         ):
             code, output = await flo(*words)
@@ -73,7 +73,7 @@ async def backup_while_full(cluster):
         assert copied > len(backlog.accepted) * ITEM_BYTES
 
         async def names_the_queue():
-            output = (await flo("doctor", "--endpoint", cluster.endpoints))[1]
+            output = (await flo("doctor", "--host", cluster.endpoints))[1]
             return "at its reserve" in output and backlog.name in output
 
         await eventually("the doctor names the queue", names_the_queue)

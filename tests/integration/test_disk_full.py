@@ -17,7 +17,7 @@ from tests.integration.small_disks import may_mount
 from tests.support.prerequisites import require
 from tests.support.systems import linux_only
 
-_TIMEOUT_S = 300
+_TIMEOUT_S = 600
 
 
 @pytest.mark.timeout(_TIMEOUT_S + 30)

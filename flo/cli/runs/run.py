@@ -15,7 +15,7 @@ from flo.cli.common.parameters import file_option, number_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.cli.runs.run_bulk import change_all, check_selection, dry_run_option
-from flo.cli.runs.run_filters import Filters, filter_options, function_option
+from flo.cli.runs.run_filters import Filters, filter_options, function_option, is_set
 from flo.cli.runs.run_history import print_history
 from flo.cli.runs.run_inputs import StartOptions, input_of, raw_option, read_moment, start_options
 from flo.cli.runs.run_reports import (
@@ -295,6 +295,35 @@ def cancel(
         )
     else:
         _order(settings, run_id, lambda run: run.cancel(reason), "cancelled", "has ended already")
+
+
+@run_group.command("delete")
+@function_option()
+@filter_options
+@dry_run_option
+@global_options
+@pass_settings
+def delete(settings: Settings, *, dry_run: bool, **filters: Unpack[Filters]) -> None:
+    """Delete the ended runs that match a filter, to free their disk space.
+
+    Their results and histories are lost, and their keys can start new runs.
+
+    \b
+    JSON: {"matched", "changed", "skipped", "dry_run"}
+
+    \b
+    Example: flo run delete --state completed --until '1h ago'
+    """
+    if not is_set(filters):
+        raise click.UsageError(
+            "select runs with --function, --state, --key, --label, --since or --until"
+        )
+    change_all(
+        settings,
+        "delete",
+        lambda client, tell: client.runs.delete(**filters, dry_run=dry_run, on_progress=tell),
+        dry_run=dry_run,
+    )
 
 
 @run_group.command("retry")

@@ -1,4 +1,4 @@
-"""Retries or cancels the runs that match a filter, and prints the progress."""
+"""Retries, cancels or deletes the runs that match a filter, and prints the progress."""
 
 import time
 from collections.abc import Awaitable, Callable
@@ -17,7 +17,7 @@ from flo.client import FloClient
 from flo.functions.run_types import BulkResult
 
 PROGRESS_S = 1.0
-_DONE = {"retry": "retried", "cancel": "cancelled"}
+_DONE = {"retry": "retried", "cancel": "cancelled", "delete": "deleted"}
 
 Change: TypeAlias = Callable[[FloClient, Callable[[BulkResult], None]], Awaitable[BulkResult]]
 

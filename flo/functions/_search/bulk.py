@@ -1,4 +1,4 @@
-"""Retries or cancels the runs that match a filter, a page at a time.
+"""Retries, cancels or deletes the runs that match a filter, a page at a time.
 
 A pass reads the sources in their order, and each from its newest run to its oldest. A run keeps its
 place whatever its state, so a pass meets it once and remembers only its own position.
@@ -258,6 +258,17 @@ class BulkCancel(Bulk):
     def _has_taken_effect(self, before: wire.RunSummary, now: wire.RunDetails) -> bool:
         has_ended = now.summary is not None and now.summary.state >= RunState.COMPLETED
         return has_ended or decode_stop(_memo(now)) is not None
+
+
+class BulkDelete(Bulk):
+    _VERB = "delete"
+    _USUAL = _POSSIBLE = mask_of(("completed", "failed", "cancelled", "timed_out"))
+
+    async def _handle_all(self, runs: Sequence[wire.RunSummary]) -> None:
+        await for_each(runs, partial(self._order, order=Order.DELETE))
+
+    def _has_taken_effect(self, before: wire.RunSummary, now: wire.RunDetails) -> bool:
+        return now.summary is not None and now.summary.created_ms != before.created_ms
 
 
 def _memo(run: wire.RunDetails) -> bytes:

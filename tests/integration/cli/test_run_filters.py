@@ -53,6 +53,16 @@ def test_a_failure_is_found_and_its_text_stays_text(live, client, monkeypatch):
     assert "\x1b[2J" not in table + shown
 
 
+def test_only_ended_runs_are_deleted(live, client, monkeypatch):
+    monkeypatch.setattr(bulk, "PAGE_RUNS", 1)
+    runs = [client.start("a", key=str(number)) for number in range(3)]
+    assert all(run.cancel() for run in runs[1:])
+    assert live("run", "delete").exit_code == 2
+    assert live.text("run", "delete", "--function", "a", "--dry-run") == "would delete 2 runs\n"
+    assert live.json("run", "delete", "--function", "a")["changed"] == 2
+    assert [each.key for each in client.runs.list("a")] == ["0"]
+
+
 def test_runs_are_cancelled_and_retried_with_progress(live, client, monkeypatch):
     for number in range(4):
         client.start("a", key=str(number), labels={"gpu": number > 0})
