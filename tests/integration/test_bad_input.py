@@ -196,7 +196,11 @@ def test_a_node_whose_log_is_gone_refuses_to_start(tmp_path: Path) -> None:
         shutil.rmtree(cluster.directory / "node-1" / "wal")
         address = ["--cluster", "1=127.0.0.1:7001", "--id", "1", "--partitions", "1"]
         arguments = [*single_node(cluster.directory / "node-1"), *address]
-        assert "log is missing" in refusal_of(run_node(*arguments), 3)
+        refused = run_node(*arguments)
+        assert (refused.returncode, refused.stdout) == (3, "")
+        reason, _, remedy = refused.stderr.splitlines()
+        assert "log is missing" in reason
+        assert "flo restore" in remedy
 
 
 async def test_a_node_with_another_secret_stays_outside(tmp_path: Path) -> None:
