@@ -247,7 +247,8 @@ class Turns:
             self._in_flight_since = self._clock.monotonic()
             self._timing.sync_begins(self._in_flight_since)
             self._covered = {**self._waiting, **news}
-            self._waiting = {}
+            # A ticket that is tried again lacks the records that have come since.
+            self._waiting = dict(self._covered) if self._wal.has_unwritten else {}
             future = self._executor.submit(self._timed_sync, ticket)
             future.add_done_callback(self._synced_in_thread)
             return

@@ -1,5 +1,7 @@
 """The order of steps in a node's turn, on fast and slow disks."""
 
+import errno
+
 import pytest
 
 from cluster.partition.turn import SyncPolicy
@@ -282,3 +284,16 @@ def test_disk_between_the_limits_stays_where_it_is() -> None:
     assert policy.in_thread
     took(policy, 0.0003)
     assert not policy.in_thread
+
+
+def test_records_behind_a_batch_that_found_no_space_get_their_own_sync() -> None:
+    """Nothing else requests a turn for a replica that was deleted, or does not take part."""
+    world = World(1, 3)
+    node = world.nodes[1]
+    node.storage.fail(Operation.WRITE, code=errno.ENOSPC)
+    node.run_callbacks()
+    assert node.wal.durable_lsn < node.wal.lsn
+    node.wal.group(1).append(1, 1, b"later")
+    node.turns.request(node.partition)
+    run(world, nodes=(1,))
+    assert node.wal.durable_lsn == node.wal.lsn
