@@ -243,6 +243,8 @@ class Repairs:
             logger.error("partition %d: this replica is replaced: %s", number, rejected.why)
             if rejected.differs:
                 partition.store()
+            else:
+                partition.damage = rejected.why
             partition.retire(f"{AWAITS_COPY}. A comparison has found: {rejected.why}")
             self._request_turn(number)
             self._record(number)

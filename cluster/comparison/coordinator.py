@@ -151,14 +151,13 @@ class Comparison:
         self._has_verdict = True
         replaced = tally.to_replace(may_interrupt=not self.is_background)
         is_repairing = bool(replaced or tally.having(wire.REPAIRING))
-        faults = {each.node: (each.status, each.detail) for each in tally.results()}
         verdict = Verdict(
             number,
             not tally.having(wire.UNCHECKED, wire.REPAIRING),
             bool(tally.having(wire.DIFFERS, wire.DAMAGED)) and not is_repairing,
             replaced,
             self._instances.get(replaced, 0),
-            *faults.get(replaced, (b"", b"")),
+            *tally.fault_of(replaced)[1:],
             tuple(tally.agreeing),
         )
 

@@ -54,8 +54,6 @@ class Participant:
         self._digests = RangeDigests(devices)
         self.tick, self.stop = self._digests.tick, self._digests.stop
         self._instances: dict[int, tuple[Partition, int]] = {}
-        self._damaged: dict[int, tuple[int, str]] = {}
-        """By partition, the instance in which the running comparison has found damage."""
         self._serial = devices.clock.wall_ms() << 16
         calls.serve(DIGEST, _RANGE, self._digest, TEXT, U64, _DIGEST, needs=NEEDS)
         calls.serve(VERDICT, _VERDICT, self._follow, needs=NEEDS)
@@ -86,8 +84,6 @@ class Participant:
 
         def done(digest: RangeDigest) -> None:
             detail = without_advice(digest.detail.decode(errors="ignore")).encode()
-            if digest.status == wire.DAMAGED:
-                self._damaged[asked.partition] = instance, detail.decode()
             tell((0, self.release, instance, tuple(digest._replace(detail=detail))))
 
         if repair := self._repairs.progress_of(partition):
@@ -101,27 +97,28 @@ class Participant:
 
     def _follow(self, verdict: Verdict, tell: Tell) -> None:
         number, partition = verdict.partition, self._groups.get(verdict.partition)
-        if verdict.is_unresolved:
+        # An only replica reports its damage itself.
+        if verdict.is_unresolved and partition is not None and self._repairs.has_peers(number):
             self.unresolved.add(number)
         elif verdict.is_complete:
             self.unresolved.discard(number)
         pause_s = EVERY_S if verdict.is_complete and not verdict.is_unresolved else AGAIN_S
         pause_s = AFTER_REPAIR_S if verdict.replaced else pause_s
         self.due_at[number] = self._clock.monotonic() + pause_s
-        if partition is not None and verdict.replaced == partition.group.config.node_id:
-            if verdict.instance != self._instance_of(partition):
-                tell(refused(Reason.SHARD_BUSY, "it has restarted during the comparison"))
-                return
-            why, differs = verdict.detail.decode(errors="replace"), verdict.status == wire.DIFFERS
-            self._repairs.replace(partition, verdict.sources, why, differs=differs)
-        instance, damage = self._damaged.pop(number, (0, ""))
-        is_alone = damage and not self._repairs.has_peers(number)
-        if is_alone and partition is not None and instance == self._instance_of(partition):
-            self._rebuild(partition, damage)
-        tell((0,))
+        is_own = partition is not None and verdict.replaced == partition.group.config.node_id
+        if is_own and not self._replace(self._groups[number], verdict):
+            tell(refused(Reason.SHARD_BUSY, "it keeps its state"))
+        else:
+            tell((0,))
 
-    def _rebuild(self, partition: Partition, damage: str) -> None:
-        """An only replica is rebuilt from its snapshot, or else reports the damage itself."""
-        self.unresolved.discard(partition.partition_id)
-        if not (partition.broken or partition.damage):
-            partition.stop_damaged(damage)
+    def _replace(self, partition: Partition, verdict: Verdict) -> bool:
+        if verdict.instance != self._instance_of(partition):
+            return False
+        why, differs = verdict.detail.decode(errors="replace"), verdict.status == wire.DIFFERS
+        if verdict.sources:
+            self._repairs.replace(partition, verdict.sources, why, differs=differs)
+            return True
+        if partition.damage:  # It is degraded: the rebuild has been tried.
+            return False
+        partition.stop_damaged(why)
+        return True

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from cluster.backup.repairs import without_advice
 from cluster.comparison.coordinator import Comparison
 from cluster.comparison.participant import NEEDS, TEXT, U16, U64
 from cluster.gate.refusals import out_of_range
@@ -64,6 +65,7 @@ class Comparisons:
         self._topology = topology
         self._groups = parts.groups
         self._dispatcher = parts.dispatcher
+        self._compaction = parts.compaction
         self._calls = calls
         self._pulses = pulses
         self._jobs: dict[int, _Job] = {}
@@ -125,6 +127,9 @@ class Comparisons:
     def _leader_of(self, number: int) -> NodeId:
         if self._leads(number):
             return self._topology.node_id
+        nodes = self._topology.configurations[number].nodes
+        if len(nodes) == 1:
+            return nodes[0]
         peers = self._pulses.peers.items()
         claims = [(peer.leads[number], node) for node, peer in peers if number in peer.leads]
         return max(claims)[1] if claims else self._dispatcher.leader_of(number)
@@ -148,12 +153,22 @@ class Comparisons:
         else:
             done(_NO_LEADER)
 
+    def _without_leader(self, number: int) -> wire.ReplicasCompared:
+        """An only replica that cannot be rebuilt may never lead again."""
+        partition, own = self._groups.get(number), self._topology.node_id
+        is_alone = self._topology.groups.get(number) == (own,)
+        if partition is None or not is_alone or not self._compaction.cannot_rebuild(number):
+            return _NO_LEADER
+        detail = without_advice(partition.damage).encode()[: wire.DETAIL_BYTES_MAX]
+        result = wire.ReplicaResult(own, wire.DAMAGED, detail)
+        return wire.ReplicasCompared(wire.FINISHED, replicas=(result,))
+
     def _serve(self, asked: wire.ReplicasCompare, tell: Tell) -> None:
         """Clients that ask at the same time share a comparison."""
         job = self._jobs.get(asked.partition)
         if job is None or not _is_meant(job.comparison, asked):
             if not self._leads(asked.partition):
-                tell((0, _NO_LEADER))
+                tell((0, self._without_leader(asked.partition)))
                 return
             job = self._begin(asked.partition, is_background=False)
         if not job.polls:

@@ -59,6 +59,8 @@ class Tally:
         if the partition has no majority meanwhile."""
         if self.having(REPAIRING):
             return 0
+        if len(self.nodes) == 1:  # Its own snapshot and log may be intact.
+            return max(self.having(DAMAGED), default=0)
         running = {*self.agreeing, *self.having(DIFFERS, DAMAGED)}
         for node in self.having(DIFFERS) + self.having(DAMAGED):
             if not self._obstacle(node) and (may_interrupt or self._is_majority(running - {node})):
@@ -80,6 +82,9 @@ class Tally:
             ending = b"; not replaced, since " + obstacle
             return result._replace(detail=result.detail[: DETAIL_BYTES_MAX - len(ending)] + ending)
         return result
+
+    def fault_of(self, node: NodeId) -> ReplicaResult:
+        return self._others.get(node, ReplicaResult(node, INTACT))
 
     def _obstacle(self, node: NodeId) -> bytes:
         """A checksum proves damage; a difference needs a majority."""

@@ -16,6 +16,7 @@ import pytest
 
 from bench.harness.cluster_view import leaders_of, wait_until_led, wait_until_settled
 from flo import FloClient
+from flo._verify import verify_cluster
 from tests.integration.kit import check_replicas_agree, eventually
 from tests.integration.small_disks import (
     LOG_BYTES_MAX,
@@ -139,7 +140,7 @@ async def test_damaged_value_is_never_served_and_its_state_is_rebuilt(
         await ledger.check()
 
 
-async def test_damaged_snapshot_of_the_control_partition_is_repaired_as_printed(
+async def test_damaged_snapshot_of_the_control_partition_is_replaced_by_a_copy(
     cluster: TypedCluster,
 ) -> None:
     async with FloClient(cluster.endpoints) as client:
@@ -158,11 +159,11 @@ async def test_damaged_snapshot_of_the_control_partition_is_repaired_as_printed(
         _flip(snapshot, snapshot.stat().st_size // 2)
         # Only a state that is lost begins with its snapshot.
         shutil.rmtree(folder / "state" / "65535")
-        said = cluster.refuses_to_start(3)
-        assert f"{snapshot} does not match the digest in its name" in said
         assert await ledger.write(keys=3) is None, "the others go on"
-        cluster.type_in(3, _commands(said))
+        cluster.start(3)
+        await cluster.says(3, f"{snapshot} does not match the digest in its name")
         await _repaired(cluster, 3)
+        assert (await verify_cluster(client, [65535])).ok
         await ledger.check()
 
 

@@ -149,6 +149,7 @@ async def test_a_replica_that_lags_beyond_the_log_is_no_source(nodes, caplog):
     await check_written(nodes, 300, tag="late")
 
 
+@pytest.mark.nightly
 async def test_the_control_partition_gets_a_copy_if_state_and_snapshot_are_lost(nodes, caplog):
     while not nodes.running[3]._parts.groups[CONTROL].group.base_index:
         await write(nodes, 300)

@@ -14,7 +14,7 @@ from cluster.state.store import Table
 from cluster.storage.lmdb_store import read_copy
 from flo import FloClient
 from flo._verify import verify_cluster
-from tests.backup.restore_kit import client_of, restored
+from tests.backup.restore_kit import client_of, flip, restored
 from tests.integration.monitor.watched import repeating
 from tests.integration.nodes_here import check_written, write
 from tests.support.old_release import MixedCluster
@@ -183,7 +183,24 @@ async def test_a_single_node_verifies_its_rows(one):
     await write(one, 12)
     assert await verified(one) == (0, ["intact"])
     add_row(one, 1, value=b"no checksum")
-    assert await verified(one) == (1, ["damaged"])
+    assert await verified(one) == (0, ["repaired"])
+    await check_written(one, 12)
+
+
+@pytest.mark.nightly
+async def test_a_single_node_without_an_intact_copy_reports_the_damage_and_serves(one):
+    await one.start(1)
+    while not one.running[1].partitions[0].group.base_index:
+        await write(one, 300)
+    await until(lambda: not parts(one, 1).compaction.has_work)
+    add_row(one, 1, value=b"no checksum")
+    await one.stop(1)  # A checkpoint has the row.
+    (snapshot,) = one.data_dir(1).glob("snapshots/0000/*.snapshot")
+    flip(snapshot, 10_000)
+    await one.start(1)
+    for _ in range(2):
+        assert await verified(one) == (1, ["damaged"])
+        await check_written(one, 300)
 
 
 @pytest.mark.nightly
