@@ -12,6 +12,7 @@ from cluster.primitives.queue.moves import find_with
 from cluster.primitives.usage.scan import Scan
 from cluster.primitives.usage.weights import ITEM_BYTES, QUEUES, STREAMS
 from cluster.state.commands import QUEUE_FULL
+from cluster.state.store import Table
 from flo.wire.admin.usage_ops import NAMESPACE_LIMIT, QUEUE_LIMIT
 from flo.wire.limits import LIMITED_MAX, NAMESPACES_MAX
 from flo.wire.runs.run_ops import COMMIT
@@ -19,6 +20,7 @@ from flo.wire.status import Reason
 from tests.property.usage_kit import finish, recount, tracked_sums
 from tests.unit.state import stream_kit
 from tests.unit.state.helpers import NAMESPACE, Bench, Triple, delete, open_session, put, within
+from tests.unit.state.redis_bench import DATABASE, RedisBench
 
 NAMES = (b"a", b"b" * 600)
 
@@ -133,6 +135,32 @@ def test_headers_are_estimated_and_one_large_record_does_not_inflate_them():
         bench.one(stream_kit.append(*[b""] * 50, headers=((b"h", bytes(1000)),)), at_ms=now)
     bench.one(stream_kit.append(b"", headers=((b"h", bytes(50_000)),)), at_ms=10**6)
     assert 1_000_000 < scanned(bench).totals[NAMESPACE][STREAMS] < 1_150_000
+
+
+def test_a_stream_that_counts_records_which_it_lacks_is_weighed():
+    """Up to level 11, an import could count records that a trim had passed."""
+    bench = Bench()
+    bench.one(stream_kit.append(*[b""] * 9))
+    with bench.damage() as txn:
+        for key, _ in list(txn.scan(Table.STREAM_RECORDS, b"")):
+            txn.delete(Table.STREAM_RECORDS, key)
+    bench.restart()
+    assert scanned(bench).totals[NAMESPACE][STREAMS] > 0
+
+
+def test_chunked_strings_count_with_their_length():
+    bench = RedisBench()
+    scan = bench.replica.meter.last = finish(Scan(0, 0, frozenset([DATABASE])), bench.replica)
+    for command, nbytes in (
+        (["SET", "a", bytes(70_000)], 70_000),
+        (["APPEND", "a", bytes(20_000)], 90_000),
+        ("COPY a b", 180_000),
+        ("RENAME a b", 90_000),
+        ("FLUSHDB", 0),
+    ):
+        bench(command)
+        bench.replica.store()
+        assert nbytes <= sum(scan.totals[DATABASE]) <= 1.02 * nbytes
 
 
 def test_of_very_many_namespaces_the_large_ones_are_kept():

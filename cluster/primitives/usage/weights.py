@@ -82,7 +82,10 @@ def _header_bytes(txn: ReadTransaction, stream: Stream) -> int:
     smaller one, so that a single large record cannot put a namespace over its limit."""
     if stream.count <= _SAMPLED:
         return sum([len(row.headers) for row in scan_records(txn, stream, stream.first)])
-    first, last = next(scan_records(txn, stream, stream.first)).id, newest_id(txn, stream)
+    oldest = next(scan_records(txn, stream, stream.first), None)
+    if oldest is None:  # See `newest_id`.
+        return 0
+    first, last = oldest.id, newest_id(txn, stream)
     samples: dict[int, int] = {}
     for at in range(_SEGMENTS + 1):
         ms = first[0] + (last[0] - first[0]) * at // _SEGMENTS
