@@ -64,6 +64,8 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
         reply = outcome.replies[0] if outcome.replies else b""
         if reply and not _is_given_back(client, wait, home, reply):
             return reply
+        if wait is not None and client.link.is_gone:
+            break  # Its attempt may have been dropped behind long work, after the timeout.
         waited_s = clock.monotonic() - began
         if outcome == NOTHING_CAME and (wait is None or 0 < wait.timeout_ms <= 1000 * waited_s):
             return null_array(client.resp3)

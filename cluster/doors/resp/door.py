@@ -372,7 +372,7 @@ class RespDoor(SerialDoor):
     def _send_step(self, items: list[Received | Replied]) -> bytes:
         asks, self._asks = self._asks, []
         client, kind, refusal = self._client, type(asks[0].body), self._burst.standing_refusal()
-        if client.has_given_up and (kind is RedisRead or asks[0] is self._only_ask):
+        if client.has_given_up and (kind is not RedisWrite or asks[0] is self._only_ask):
             refusal = CLIENT_LEFT
         if refusal is not None:
             return self._step([refusal for _ in asks])

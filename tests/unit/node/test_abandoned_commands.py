@@ -19,7 +19,7 @@ from cluster.doors.resp.in_flight import InFlight
 from cluster.doors.resp.pool import Pool
 from cluster.monitor.hold_ups import HoldUpWatch
 from cluster.primitives.redis.replies import bulks
-from cluster.primitives.redis.running import homes
+from cluster.primitives.redis.running import ENTRY_WORK_MAX, homes
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.redis import DATABASES
 from tests.support.resting import rest_everywhere
@@ -216,6 +216,26 @@ def test_no_job_is_taken_for_a_client_that_has_left(scene, work):
     for client in clients:
         client.leave()
     assert (scene.jobs(), scene.ask("XPENDING s g")[0]) == (["b"], 0)
+
+
+@pytest.mark.parametrize("work", LONG)
+def test_commands_behind_a_dropped_blocking_one_are_dropped(scene, work):
+    scene.ask("RPUSH jobs a b", "BLPOP jobs 1")
+    scene.begin(*LONG[work])
+    client = scene.send("BLPOP jobs 1", "RPUSH jobs later")
+    scene.wait(1.25)
+    client.leave()
+    assert (scene.jobs(), client.replies) == (["b"], b"")
+
+
+def test_a_take_that_a_long_entry_has_put_off_is_not_repeated_for_nobody(scene):
+    scene.ask("XADD s 1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s 0")
+    scene.ask(["SET", "large", bytes(60_000)])
+    scene.send("MULTI", *["EXISTS large"] * (ENTRY_WORK_MAX // 14), "INCR n", "EXEC")
+    client = scene.send("XREADGROUP GROUP g c STREAMS s >")
+    scene.wait(1.5)
+    client.leave()
+    assert (scene.jobs(), scene.ask("XPENDING s g")[0]) == ([], 0)
 
 
 def test_a_script_that_has_run_in_the_round_of_a_long_one_is_dropped(scene, monkeypatch):
