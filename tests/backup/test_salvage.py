@@ -110,6 +110,28 @@ async def test_damaged_rows_are_dropped_only_on_request(tmp_path, kind):
         assert await redis.hlen("hash") == 2
 
 
+async def test_a_large_string_that_has_lost_a_chunk_is_dropped_whole(tmp_path):
+    async with (
+        cluster_of(tmp_path, partition_count=1) as node,
+        Redis.from_url(f"redis://{node.address()}") as redis,
+    ):
+        await redis.set("large", COLD, px=DAY_MS)
+        await redis.append("large", b"x" * 20_000)
+        await redis.setrange("sparse", 20_000, b"x")
+        await node.compact()
+    source = node.settings[1]["data_dir"]
+    for folder in (source / "state", source / "snapshots"):
+        flip(folder)
+    async with (
+        restored([source, "--salvage"], tmp_path / "new", partition_count=1) as nodes,
+        Redis.from_url(f"redis://{nodes.endpoint()}") as redis,
+    ):
+        assert await redis.keys() == [b"sparse"]
+        assert await redis.get("sparse") == bytes(20_000) + b"x"
+        lost = [each["what"] for each in nodes.report["lost"]]
+        assert "key '{.}large' in namespace 'redis0'" in lost
+
+
 def _has(folder, text):
     return any(text in each.read_bytes() for each in folder.rglob("*.snapshot"))
 

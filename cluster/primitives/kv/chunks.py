@@ -1,7 +1,8 @@
 """Large strings of Redis clients, stored in chunks so that a small change rewrites little.
 
 The key has the kind `CHUNKED`, and a head like that of a collection. The chunks are rows of
-ELEMENTS under its id and their index. A chunk may be short or missing: the rest is zeros.
+ELEMENTS under its id and their index. A chunk may be short or missing: the rest is zeros. The
+head counts the rows, which tells a lost chunk from one that was never written.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from cluster.levels import CHUNKED_STRINGS
 from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.kept import CHUNKED, STRING
 from cluster.primitives.kv.keyspace import Record
-from cluster.state.checksum import seal, unseal
+from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.rests import NO_RESTS, Rests
 from cluster.state.store import Table
 
@@ -31,6 +32,7 @@ EDITED_BYTES_MAX: Final = 1 << 10
 _HEAD: Final = Struct("<8sQQ")  # id, rows, length of the string
 _ZEROS: Final = bytes(CHUNK_BYTES)
 _ELEMENTS: Final = Table.ELEMENTS
+_LOST: Final = "a chunk of a string is missing"
 
 
 class Chunks:
@@ -49,9 +51,13 @@ class Chunks:
         return self._id + index.to_bytes(4, "big")
 
     def get(self, txn: ReadTransaction, index: int) -> bytes:
-        """Empty if the chunk has no row."""
+        """Empty if the chunk was never written. Raises `CorruptState`."""
+        if index * CHUNK_BYTES >= self.length:
+            return b""
         key = self.key_of(index)
-        row = txn.get(_ELEMENTS, key) if index * CHUNK_BYTES < self.length else None
+        row = txn.get(_ELEMENTS, key)
+        if row is None and self.rows == _count(self.length):
+            raise corrupt(_ELEMENTS, key, _LOST)
         return b"" if row is None else unseal(_ELEMENTS, key, row)
 
     def put(self, context: Context, index: int, chunk: bytes, *, is_new: bool) -> None:
@@ -102,10 +108,16 @@ def whole(txn: ReadTransaction, record: Record, rests: Rests = NO_RESTS) -> Reco
         return record
     chunks = Chunks(record.head)
     parts: list[bytes] = []
+    rows = 0
     for index in range(_count(chunks.length)):
         rests.step(2)
         nbytes = min(CHUNK_BYTES, chunks.length - index * CHUNK_BYTES)
-        parts.append(chunks.get(txn, index).ljust(nbytes, b"\x00"))
+        chunk = chunks.get(txn, index)
+        if chunk:
+            rows += 1
+        parts.append(chunk.ljust(nbytes, b"\x00"))
+    if rows != chunks.rows:
+        raise corrupt(_ELEMENTS, chunks.key_of(0), _LOST)
     value = b"".join(parts)
     return Record(record.version, record.expires_at_ms, value, record.created_ms, kind=STRING)
 

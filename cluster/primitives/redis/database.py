@@ -55,6 +55,7 @@ class Database:
         "_last_full",
         "_last_key",
         "_last_stored",
+        "_set_strings",
         "_stamp_ms",
         "changes",
         "context",
@@ -120,6 +121,8 @@ class Database:
         self.may_hold = False
         """See `put_head`. Whoever sets it calls `settle` before anything else reads the keys."""
         self._changed_chunks: set[bytes] | None = None
+        self._set_strings: set[bytes] | None = None
+        """The ids of the chunked strings that this request has written whole."""
         self._is_held = False
         self._stamp_ms = stamp_ms
         self.context: Context | None = None
@@ -279,12 +282,25 @@ class Database:
             kind = STRING if self.is_tagged else 0
             if len(value) > WHOLE_BYTES_MAX and self.may_chunk(stored, len(value), WHOLE_BYTES_MAX):
                 kind, value = CHUNKED, chunks.write(context, stored, value, self.rests).head()
+                if self._set_strings is None:
+                    self._set_strings = set()
+                self._set_strings.add(value[:ID_BYTES])
         else:
             note_growth(context, kind, full, gained)
+        if self._set_strings is not None and stored is not None:
+            self._free_chunks(context, stored, value if kind == CHUNKED else b"")
         if self._is_held:
             self.settle()
         self._last_key = None
         kv.store(context, full, stored, expires_at_ms, value, counter=counter, kind=kind)
+
+    def _free_chunks(self, context: Context, old: Record, new_head: bytes) -> None:
+        """Deletes the chunks of a temporary string at once. As garbage, those of a script's loop
+        would all stay in memory until its end."""
+        ids, old_id = self._set_strings, old.head[:ID_BYTES]
+        if ids is not None and old_id in ids and old_id != new_head[:ID_BYTES]:
+            ids.remove(old_id)
+            chunks.write(context, old, b"", self.rests)
 
     def put_head(self, key: bytes, head: bytes, expires_at_ms: int, kind: int, gained: int) -> None:
         """As `put`. If only the elements of a collection have changed, its record is *held* in
@@ -327,6 +343,8 @@ class Database:
             record.head = b""
         self.forget()
         context = self.writing()
+        if self._set_strings is not None:
+            self._free_chunks(context, record, b"")
         kv.remove(context, self._last_full, record)
         if not self.is_tagged:  # In a database every deletion leaves one.
             context.ledger.leave_trace(context.txn, self._last_full, record.version)

@@ -6,7 +6,8 @@ from struct import pack
 
 from cluster.levels import encode_level, release_of
 from cluster.primitives.kv import keyspace
-from cluster.primitives.kv.kept import ZSET
+from cluster.primitives.kv.chunks import Chunks
+from cluster.primitives.kv.kept import CHUNKED, ZSET
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.past import digest_of, earlier_of, slot_of
 from cluster.primitives.objects import name_id, scan_objects
@@ -51,6 +52,7 @@ class Mender:
             self._messages()
         if Table.ELEMENTS in self._damaged:
             self._sorted_sets()
+        self._large_strings()
         self._histories()
         txn = self._txn
         self._delete(Table.RESULTS, lambda key, _: not txn.get(Table.SESSIONS, key[:_ID]))
@@ -185,6 +187,16 @@ class Mender:
                 place = key[_ID + 1 :]
                 other = its_id + b"m" + digest_of(place[SCORE_BYTES:KEPT_BYTES] + row[4:])
                 txn.put(table, other, seal(other, place))
+
+    def _large_strings(self) -> None:
+        """One that has lost a chunk is dropped, like any other damaged value."""
+        txn = self._txn
+        for full, head in [
+            (full, each.head) for full, each in keyspace.scan(txn, b"", b"") if each.kind == CHUNKED
+        ]:
+            if sum(1 for _ in _with_prefix(txn, Table.ELEMENTS, head[:_ID])) != Chunks(head).rows:
+                keyspace.delete(txn, full)
+                self._lose(named("key", full))
 
     def _put(self, full: bytes, body: bytes) -> None:
         keyspace.put(self._txn, full, Record(0, 0, body))

@@ -12,6 +12,7 @@ from cluster.primitives.transfer.export import Scope, export_rows
 from cluster.primitives.view import View
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
+from flo.wire.messages.redis import SCRIPTED, TAGGED
 from flo.wire.resp import decode_reply
 from flo.wire.status import Reason
 from tests.unit.state import helpers
@@ -141,3 +142,38 @@ def test_a_damaged_chunk_is_not_served():
     bench.restart()
     with pytest.raises(CorruptState):
         query(bench, queries.get, b"{.}b")
+
+
+@pytest.mark.parametrize(
+    ("write", "read"),
+    [
+        (["SET", "b", DOCUMENT], "GET b"),
+        (["SET", "b", DOCUMENT], "GETBIT b 1"),
+        (["SET", "b", DOCUMENT], "SETRANGE b 0 x"),
+        ("SETRANGE b 99999 x", "GET b"),
+    ],
+    ids=["whole", "part", "change", "sparse"],
+)
+def test_a_lost_chunk_is_not_read_as_zeros(write, read):
+    bench = RedisBench()
+    bench(write)
+    key, _ = bench.rows(Table.ELEMENTS)[0]
+    with bench.damage() as txn:
+        txn.delete(Table.ELEMENTS, key)
+    bench.restart()
+    with pytest.raises(CorruptState):
+        bench(read)
+
+
+@pytest.mark.parametrize("end", ["'del', 't'", "'set', 't', 'x'", "'rename', 't', 'u'"])
+def test_temporary_strings_of_a_script_do_not_accumulate(end):
+    bench = RedisBench()
+    bench(["SET", "b", DOCUMENT])
+    script = f"for _ = 1, 20 do redis.call('bitop', 'not', 't', 'b') redis.call({end}) end"
+    with bench.replica.view() as (txn, stamp_ms):
+        current = bench.replica.begin_round(txn, stamp_ms)
+        effects = current.run(redis(["EVAL", script, 0], flags=TAGGED | SCRIPTED))
+        assert current._context.txn.nbytes < 3 * len(DOCUMENT)
+    bench.one(effects)
+    assert bench("STRLEN u") == (len(DOCUMENT) if "rename" in end else 0)
+    bench.audit()
