@@ -483,12 +483,15 @@ class NodeCore:
                 self.router.secrets.wrap_retired()
         if not self._parts.lull.spares_tick and not self._failed:
             self._degrading.tick()
-            self._advice.tell_broken(self._parts.groups, self._parts.repairs.has_peers)
+            self._advice.tell_broken(self._parts.groups, self._needs_no_operator)
         self._scrubbing.tick()
         self._chronicle.tick()
         self._addresses.tick()
         self._identity.tick()
         self._send_report()
+
+    def _needs_no_operator(self, number: int) -> bool:
+        return self._parts.repairs.has_peers(number) or self._degrading.may_resume(number)
 
     def _watch_for_damage(self, topology: "Topology") -> None:
         parts, reports, own = self._parts, self._reports, self._data.config.node_id

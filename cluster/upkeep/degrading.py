@@ -67,6 +67,11 @@ class Degrading:
             elif self._lacks_copy(number, partition) and not self._compaction.receives(number):
                 self._resume(number, partition)
 
+    def may_resume(self, number: int) -> bool:
+        """Whether a stopped replica that this node cannot rebuild may yet restart."""
+        has_given_up = self._attempts.get(number) == (self._partitions[number], None)
+        return self._compaction.cannot_rebuild(number) and not has_given_up
+
     def _is_damaged_on(self, node: NodeId, number: int) -> bool:
         report = self._reports.of(node)
         return report is not None and number in report.vitals.damaged

@@ -116,6 +116,7 @@ async def test_without_an_intact_copy_the_other_rows_are_served(
                 await cluster.start()
         await until(lambda: cluster.running[1]._parts.describe.vitals.degraded == (0,))
         assert ("withdrew the unanswered" in caplog.text) == (first == "write")
+        assert "  mv " not in caplog.text, "the damaged state is the only one"
         assert "--salvage" in (await cluster.flo("doctor")).stdout
         ran = await cluster.flo("--timeout", "1s", "backup", "create", tmp_path / "backups")
         assert ran.exit_code
@@ -173,13 +174,14 @@ async def test_a_replaced_disk_does_not_get_the_damage_of_its_leader(tmp_path, i
 async def test_acknowledged_writes_that_cannot_be_stored_are_still_served(tmp_path, monkeypatch):
     async with cluster_of(tmp_path, partition_count=1) as node:
         async with node.client() as client:
-            await client.queue.enqueue("jobs", COLD)
+            for value in (COLD, b"newer"):
+                await client.kv.put("key", value)
         await node.compact()
         _pause_compaction(monkeypatch)
         await damage(node, 1, folders=["state", "snapshots"])
         async with node.client(**PATIENT) as client:
             await client.kv.incr("visits")
-            await client.queue.enqueue("jobs", b"beside it")
+            await client.kv.put("key", b"its history grows beside the damage")
         for count in (2, 3):
             await until(lambda: node.groups(1)[0].replica.is_unstorable)
             async with node.client(**PATIENT) as client:
