@@ -54,7 +54,7 @@ def memory(
 
     Each group has three new nodes. A watchdog kills a node whose anonymous memory, with that of its
     engine, exceeds the cap. A row also has the latency and errors of a client with small requests.
-    About 10 minutes.
+    Each group takes minutes.
     """
     own = (f"FLO_LIMITS_MEMORY_BYTES_MAX={cap_mib << 20}", f"FLO_REDIS_DATABASES={SPREAD}=default")
     tables = Tables(len(group or GROUPS))
