@@ -1,9 +1,12 @@
 """Builds the states of a cut from the snapshots and logs of a backup."""
 
+import errno
 import itertools
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from shutil import copyfile
+from tempfile import TemporaryDirectory
 
 from cluster.partition.replica import Replica
 from cluster.restore.states import States, damage_of, plain_errors
@@ -86,11 +89,22 @@ def replay(
 def check_snapshot(path: Path, advance: Advance) -> None:
     """Checks its pages and rows. Raises DamagedError."""
     try:
-        check_copy(path, lambda: advance(0))
+        _check_mapped(path, lambda: advance(0))
     except FileNotFoundError as error:
         raise unreadable(path, error) from error
     except CorruptState as damage:
         raise DamagedError(path, f"is a copy of a damaged state: {damage_of(damage)}") from damage
+
+
+def _check_mapped(path: Path, on_step: Callable[[], None]) -> None:
+    """Some FUSE file systems have no memory maps; a copy in TMPDIR is checked then."""
+    try:
+        check_copy(path, on_step)
+    except OSError as error:
+        if error.errno != errno.ENODEV:
+            raise
+        with TemporaryDirectory(prefix="flo-backup-") as folder:
+            check_copy(copyfile(path, Path(folder, path.name)), on_step)
 
 
 def apply_all(replica: Replica, entries: list[Entry]) -> None:

@@ -2,7 +2,9 @@
 
 import shutil
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from cluster.restore.replay import check_snapshot, replay
 from cluster.restore.states import States, plain_errors
@@ -36,11 +38,11 @@ def try_restore(
     return len(compared)
 
 
-def check_snapshots(first: Cut, advance: Advance) -> None:
+def check_snapshots(first: Cut, advance: Advance, checked: Container[Path] = ()) -> None:
     """Needs no space. Raises DamagedError."""
     for part in first.parts:
-        if part.snapshot is not None:
-            check_snapshot(first.path.with_name(part.snapshot.file), advance)
+        if part.snapshot and (path := first.path.with_name(part.snapshot.file)) not in checked:
+            check_snapshot(path, advance)
 
 
 def _groups(first: Cut) -> Iterator[set[int]]:
@@ -56,7 +58,7 @@ def _groups(first: Cut) -> Iterator[set[int]]:
 
 
 class RestoringVerifier(Verifier):
-    """Restores into `folder`, which is its own."""
+    """Restores into `folder`, which is its own, or else into TMPDIR."""
 
     def __init__(self, folder: Path, warn: Callable[[str], None]) -> None:
         self._folder = folder
@@ -70,9 +72,24 @@ class RestoringVerifier(Verifier):
     def mismatches(self, cuts: Sequence[Cut], advance: Advance, /) -> list[int]:
         found: list[MismatchError] = []
         try:
-            try_restore(lambda: cuts, self._folder, advance, found.append, self._checked)
+            self._restore(cuts, advance, found.append)
+        except OSError as error:
+            check_snapshots(cuts[0], advance, self._checked)
+            self._warn(
+                f"the backup was not restored on trial ({error.strerror}), only its files and rows"
+                " are verified: set TMPDIR to a directory with space for the largest partition"
+            )
         except BackupError as error:
             if not isinstance(error.__cause__, UnknownCommand):
                 raise
             self._warn("the backup was not restored on trial: use the release that the nodes run")
         return sorted({each.partition for each in found})
+
+    def _restore(
+        self, cuts: Sequence[Cut], advance: Advance, on_mismatch: Callable[[MismatchError], None]
+    ) -> None:
+        with suppress(OSError):
+            try_restore(lambda: cuts, self._folder, advance, on_mismatch, self._checked)
+            return
+        with TemporaryDirectory(prefix="flo-backup-") as folder:
+            try_restore(lambda: cuts, Path(folder, "states"), advance, on_mismatch, self._checked)

@@ -49,6 +49,12 @@ def _check_page_size(path: Path) -> None:
             raise CorruptState("a meta page is damaged")
 
 
+def _has_interpreter() -> bool:
+    """Under uWSGI and in a frozen program, `sys.executable` starts the application itself."""
+    is_python = Path(sys.executable or "").name.lower().startswith("python")
+    return is_python and not getattr(sys, "frozen", False)
+
+
 class CopyChecker:
     """The child starts when it is needed, and exits after an idle minute."""
 
@@ -64,6 +70,9 @@ class CopyChecker:
             with read_copy(path) as txn:
                 if next(islice(checked_rows(txn), SMALL_ROWS, None), None) is None:
                     return
+        if not _has_interpreter():
+            check_copy(path, self._raise_if_closed)
+            return
         with self._lock:
             # The first attempt may meet a child that has exited.
             answer = self._ask(path) or self._ask(path)

@@ -32,6 +32,7 @@ _FULL_CODES = (*NO_SPACE, errno.EFBIG)
 # LMDB gives these error codes as text only.
 _FULL = [os.strerror(code) for code in _FULL_CODES]
 _DISK_ERROR = os.strerror(errno.EIO)
+_ACCESS_CODES = (errno.ENODEV, errno.EMFILE, errno.ENFILE, errno.EACCES)
 _ROOM_BYTES = 1 << 20
 
 
@@ -47,6 +48,15 @@ def means_full(error: BaseException, folder: Path) -> bool:
 def means_broken_disk(error: BaseException) -> bool:
     """Whether an error that does not mean a full disk comes from a disk that fails."""
     return _DISK_ERROR in str(error)
+
+
+def access_error(error: BaseException, file: Path) -> OSError | None:
+    """The reason why a file did not open, if that is no sign of damage. ENODEV is a file system
+    without memory maps."""
+    for code in _ACCESS_CODES:
+        if str(error).endswith(os.strerror(code)):
+            return OSError(code, os.strerror(code), str(file))
+    return None
 
 
 def no_address_space(file: Path) -> OSError:

@@ -23,7 +23,13 @@ from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.checkpoints import LmdbCheckpoints
 from cluster.storage.files import DiskFailed, SyncFailed, sync_path
 from cluster.storage.holes import Holes
-from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full, no_address_space
+from cluster.storage.lmdb_errors import (
+    DAMAGE,
+    access_error,
+    means_broken_disk,
+    means_full,
+    no_address_space,
+)
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
 from cluster.storage.pinned_state import PinnedState
 from cluster.storage.start_check import check_pages
@@ -57,7 +63,7 @@ _OLDEST_FORMAT = _oldest_format()
 
 @contextmanager
 def read_copy(path: Path) -> Generator[LmdbReadTransaction]:
-    """Reads a file that `LmdbStore.copy_to` has written. Raises `CorruptState`."""
+    """Reads a file that `LmdbStore.copy_to` has written. Raises `CorruptState` and OSError."""
     try:
         env = lmdb.open(
             os.fspath(path), subdir=False, readonly=True, lock=False, max_dbs=len(Table)
@@ -65,6 +71,9 @@ def read_copy(path: Path) -> Generator[LmdbReadTransaction]:
     except lmdb.MemoryError as unmapped:
         raise no_address_space(path) from unmapped
     except (lmdb.Error, OSError) as unopened:
+        refused = access_error(unopened, path)
+        if refused is not None:
+            raise refused from unopened
         raise CorruptState(f"{path}: {unopened}") from unopened
     try:
         tables = Tables(env)

@@ -511,9 +511,9 @@ class Compaction:
             is_again = number in self._damaged
             if is_again and (why == self._damaged[number] or self._host.is_replaceable(number)):
                 continue
-            # A snapshot that is not kept is a recent copy, so it may well have the damage.
+            # Without peers to copy from, a snapshot that is about to be deleted counts too.
             snapshots, is_log_whole = partition.snapshots, not self._wal.group(number).base_index
-            if is_log_whole if snapshots.latest is None else snapshots.is_kept:
+            if is_log_whole if snapshots.latest is None else not self._host.is_replaceable(number):
                 logger.warning("partition %d: rebuilding its state from snapshot and log", number)
                 self._rebuild(number, why)
             else:

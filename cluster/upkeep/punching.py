@@ -55,9 +55,12 @@ class Punching:
             try:
                 if store is not None and not store.holes.punch(has_time):
                     self.queue.append(number)
-            except (OSError, CorruptState) as error:
+            except CorruptState as damage:
+                # With a damaged free list, LMDB may overwrite pages that are in use.
+                self._partitions[number].stop_damaged(str(damage))
+            except OSError as error:
                 logger.warning("partition %d: cannot release its free pages: %s", number, error)
-                if isinstance(error, OSError) and error.errno in (errno.EOPNOTSUPP, errno.ENOSYS):
+                if error.errno in (errno.EOPNOTSUPP, errno.ENOSYS):
                     self.is_supported, self.queue = False, []
 
     def _store_of(self, number: int) -> LmdbStore | None:

@@ -73,6 +73,8 @@ class Recorder:
         self._origins = Origins(self._verifier, warn)
         self._damaged: set[Path] = set()
         """The first manifests of sets that cannot replace older ones."""
+        self._tried: dict[Path, Path] = {}
+        """By set, the last manifest that was verified as it was written."""
         self._source = source
         self._target = target
         self._advance = advance
@@ -126,7 +128,11 @@ class Recorder:
                 cut = Cut(self._cluster_id, count, at_ms, previous, log.name, tuple(parts))
                 if with_digests:
                     cut = await self._verified(after, cut._replace(path=folder / "manifest"), marks)
-                return write_manifest(folder, cut._replace(directories=self._directories))
+                cut = write_manifest(folder, cut._replace(directories=self._directories))
+                if with_digests:
+                    self._tried = {at: last for at, last in self._tried.items() if at.exists()}
+                    self._tried[folder] = cut.path
+                return cut
         finally:
             digests.cancel()
 
@@ -149,7 +155,9 @@ class Recorder:
             if any(part.digest for part in read_manifest(path).parts)
         )
         cuts = [read_manifest(path) for path in manifests[: max(compared, default=1)]]
-        if self._verifier.mismatches(cuts, advance):
+        # The same files give the same states, and `follow` stores no cut during a restore.
+        is_tried = self._tried.get(manifests[0].parent) == cuts[-1].path
+        if not is_tried and self._verifier.mismatches(cuts, advance):
             raise DamagedError(manifests[0].parent, "has a digest that its restored state lacks")
 
     def _is_restorable(self, advance: Advance, manifests: list[Path]) -> bool:

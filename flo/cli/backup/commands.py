@@ -66,7 +66,7 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
     """Add a complete backup to DIR.
 
     The cluster stays in use; writes are held back twice, for 150 ms plus two round trips at most.
-    The backup is restored on trial before it counts, which needs space in DIR for a partition.
+    The backup is restored on trial before it counts, if DIR or TMPDIR has space for a partition.
     After an interruption, the same command resumes the backup.
 
     \b
