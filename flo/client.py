@@ -73,7 +73,7 @@ _logger = logging.getLogger("flo")
 
 
 class FloClient:
-    """A client of one cluster.
+    """An asynchronous client of one Flo cluster.
 
     One client serves a whole program: thousands of tasks may call it at once, over one connection
     per node. It finds the leaders, reconnects, and retries calls within their timeout; a retried
@@ -102,22 +102,29 @@ class FloClient:
     ) -> None:
         """Creates a client; `connect` opens the connections.
 
-        endpoint: `host:port`, several with commas between; `flo://` may stand before, or `flos://`
-            for TLS.
-        key: the API key, as `flo key create` has printed it.
-        tls: True trusts the system's authorities; an `ssl.SSLContext` can name others.
-        namespace: where the keys are, unless an operation's options say otherwise.
-        timeout_ms: how long a call may take with all its tries, unless it says otherwise; the time
-            it is told to wait comes on top. At most a day: more counts as a day.
-        debug: shows what the client logs about connections and retries.
-        retry: how often calls are tried again, and with which backoff.
-        in_flight_max: calls in flight at once; further ones wait, first come first served.
-        connector: opens the connections, instead of TCP.
-        observer: is called with an event for each call, retry and connection.
-        tracing: whether calls make OpenTelemetry spans; None: if the program has set it up.
-        cluster_identity: only nodes that tell this identity are used; None: that of most endpoints.
+        Args:
+            endpoint: One or more `host:port`, separated by commas. The prefix `flo://` is optional,
+                and `flos://` selects TLS.
+            key: The API key that `flo key create` printed.
+            tls: True uses TLS with the system's certificate authorities. Pass an `ssl.SSLContext`
+                to trust others.
+            namespace: The default namespace of all operations.
+            timeout_ms: Default time limit of a call, including retries: milliseconds (default
+                5,000), a `timedelta`, or text such as "2s". Capped at a day. A call's `wait_ms` or
+                `block_ms` is added to it.
+            debug: Print the client's log of connections and retries.
+            retry: The attempt limit and backoff. Default: retry until the call times out.
+            in_flight_max: Maximum concurrent calls (default 10,000). Further calls wait in order.
+            connector: A custom transport that replaces TCP.
+            observer: A callback that receives an event for each call, retry and connection.
+            tracing: Whether calls create OpenTelemetry spans. Default: if the program has set up
+                OpenTelemetry.
+            cluster_identity: Use only nodes that report this identity. Default: the identity that
+                most endpoints report.
 
-        Raises InvalidEndpointError, ValidationError.
+        Raises:
+            InvalidEndpointError: `endpoint` cannot be parsed.
+            ValidationError: Another argument is invalid.
         """
         _check_limits(in_flight_max, retry, timeout_ms)
         endpoints = parse_endpoints(endpoint)
@@ -148,12 +155,17 @@ class FloClient:
     def from_env(cls, **options: Any) -> "FloClient":
         """Creates a client from the environment variables that the command line reads.
 
-        These are FLO_HOST (by default localhost:9000), FLO_NAMESPACE, FLO_TIMEOUT_MS, FLO_KEY,
+        These are FLO_HOST (default localhost:9000), FLO_NAMESPACE, FLO_TIMEOUT_MS, FLO_KEY,
         FLO_KEY_FILE, FLO_CLUSTER_IDENTITY, FLO_TLS, FLO_TLS_CA, FLO_CLIENT_CERT and
-        FLO_CLIENT_CERT_KEY. `options` are arguments of the constructor, and override them. The
-        blocking client from this method connects at its first call, so a module can create it.
+        FLO_CLIENT_CERT_KEY. A blocking client created this way connects at its first call, so it
+        can be created at import time.
 
-        Raises InvalidEndpointError, ValidationError.
+        Args:
+            options: Constructor arguments, which override the environment.
+
+        Raises:
+            InvalidEndpointError: The endpoint cannot be parsed.
+            ValidationError: Another variable or argument is invalid.
 
         Example:
             print(FloClient.from_env(namespace="orders").namespace)  # orders
@@ -166,6 +178,9 @@ class FloClient:
         Creating one per request is cheap. Closing the view closes nothing; once this client is
         closed, calls through the view raise NotConnectedError.
 
+        Args:
+            name: The view's default namespace.
+
         Example:
             orders = client.with_namespace("orders")
             await orders.kv.put("1", b"paid")
@@ -176,11 +191,14 @@ class FloClient:
 
     @property
     def namespace(self) -> str:
-        """The namespace of operations whose options name none."""
+        """The default namespace of this client's operations."""
         return self._namespace
 
     def get_namespace(self, override: str | None) -> str:
-        """The namespace an operation uses whose options name `override`, or None.
+        """Returns the namespace that an operation would use.
+
+        Args:
+            override: The namespace in the operation's options, or None for the client's.
 
         Example:
             print(client.get_namespace(None), client.get_namespace("orders"))  # default orders
@@ -189,7 +207,7 @@ class FloClient:
 
     @property
     def observer(self) -> ClientObserver | None:
-        """The callback for events, as given to the constructor."""
+        """The `observer` callback that was passed to the constructor, or None."""
         return self._settings.observer
 
     @property
@@ -199,11 +217,17 @@ class FloClient:
         return link is not None and link.connected
 
     async def connect(self) -> "FloClient":
-        """Connects to the cluster and fetches the partition table; returns the client.
+        """Connects to the cluster and fetches the partition table.
 
-        This needs one reachable node, and takes at most `timeout_ms`. Raises ConnectionFailedError,
-        also if equally many endpoints belong to different clusters, or the node's refusal, such as
-        UnauthorizedError.
+        Needs one reachable node, and takes at most the client's `timeout_ms`.
+
+        Returns:
+            This client.
+
+        Raises:
+            ConnectionFailedError: No node is reachable, or the endpoints are split evenly between
+                different clusters.
+            ServerError: The node rejected the client, for example with UnauthorizedError.
 
         Example:
             client = await FloClient("localhost:9000").connect()
@@ -217,12 +241,11 @@ class FloClient:
         return self
 
     async def close(self) -> None:
-        """Ends all connections. Calls in flight end with NotConnectedError. May be called twice.
+        """Closes all connections. Calling it again does nothing.
 
-        What `consume` loops and workers have taken and not begun goes back before.
-
-        If the client's event loop has ended, or the process was forked, the connections cannot be
-        closed here, and are only forgotten.
+        First, messages that `consume` loops and workers have fetched but not started are released.
+        Calls in progress raise NotConnectedError. If the client's event loop has ended, or the
+        process was forked, the connections are discarded without being closed.
 
         Example:
             client = FloClient("localhost:9000")
@@ -242,7 +265,7 @@ class FloClient:
                 await link.close()
 
     def interrupt(self) -> None:
-        """Ends all connections at once, and every call in flight with UnexpectedEofError.
+        """Drops all connections at once. Calls in progress raise UnexpectedEofError.
 
         The client stays open: the next call connects again. Does nothing when it is not open.
 
@@ -255,10 +278,15 @@ class FloClient:
             link.interrupt()
 
     async def reconnect(self, *, timeout: Duration = 300.0) -> None:
-        """Returns when a node is connected; opens a client that is not open.
+        """Waits until a node is connected, opening the client if needed.
 
-        Calls do this on their own; use it to wait for the cluster. `timeout` is in seconds. Raises
-        ConnectionFailedError.
+        Calls reconnect automatically; use this to wait for the cluster.
+
+        Args:
+            timeout: Maximum wait in seconds (default 300).
+
+        Raises:
+            ConnectionFailedError: No node was reached in time.
 
         Example:
             await client.reconnect(timeout=60)
@@ -283,10 +311,17 @@ class FloClient:
         return ClientHealth((), 0, 0, 0, 0) if link is None else link.health()
 
     async def ping(self, node: str | None = None, *, timeout_ms: Duration | None = None) -> float:
-        """Pings a node; returns the round trip time in milliseconds.
+        """Checks that a node responds. Its partitions may still lack leaders.
 
-        `node` is its client address, "host:port"; None is any node. An answer means that the node
-        runs, not that its partitions have leaders. Raises FloError.
+        Args:
+            node: The node's client address, "host:port". Default: any node.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The round-trip time in milliseconds.
+
+        Raises:
+            FloError: The node is unreachable, or rejected the request.
 
         Example:
             print(f"answered in {await client.ping():.2f} ms")
@@ -309,7 +344,9 @@ class FloClient:
     ) -> dict[str, object]:
         """Returns the status document of one node: nodes, partitions, leaders, terms, indexes.
 
-        `node` is the client address of the node to ask, "host:port"; any node when None.
+        Args:
+            node: The node's client address, "host:port". Default: any node.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             status = await client.cluster_status()
@@ -330,12 +367,20 @@ class FloClient:
         prefix: str | bytes = "",
         after: Mapping[str, object] | None = None,
     ) -> AsyncGenerator[dict[str, object], None]:
-        """Yields all keys, queues, streams, functions and runs, one object after the other.
+        """Exports all keys, queues, streams, functions and runs, in a fixed order.
 
-        Covers one namespace, or all with None; `prefix` filters by name. docs/reference/formats.md
-        lists the objects, which are those of `flo export`. Their order is fixed, so an interrupted
-        export continues `after` the last object received. Only a few pages are held in memory.
-        Raises FloError.
+        Only a few pages are held in memory.
+
+        Args:
+            namespace: The namespace to export. Default: all namespaces.
+            prefix: Export only names with this prefix.
+            after: The last object received, to resume an interrupted export.
+
+        Yields:
+            The objects that `flo export` writes; see docs/reference/formats.md.
+
+        Raises:
+            FloError: A request failed.
 
         Example:
             async for found in client.export():
@@ -348,12 +393,21 @@ class FloClient:
     async def import_objects(
         self, objects: Iterable[Mapping[str, object]], *, source: str, overwrite: bool = False
     ) -> ImportResult:
-        """Imports exported objects, in their order; returns how many were written or left out.
+        """Imports exported objects, in order.
 
-        Existing objects stay, unless `overwrite` is set. `source` is a name for the data: repeat an
-        interrupted import with the same one, and nothing is imported twice.
-        docs/reference/limits/operations.md#import has the details. Raises FloError; earlier objects
-        may have been written.
+        See docs/reference/limits/operations.md#import.
+
+        Args:
+            objects: Objects from `export`.
+            source: A name for this data set. Repeat an interrupted import with the same name, and
+                nothing is imported twice.
+            overwrite: Replace existing objects. By default they are kept.
+
+        Returns:
+            The numbers of objects written and skipped.
+
+        Raises:
+            FloError: The import failed. Earlier objects may have been written.
 
         Example:
             objects = [each async for each in client.export("default", prefix="greet")]
@@ -395,15 +449,24 @@ class FloClient:
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Run[Any]:
-        """Starts a run of a function with `value` as its input; it waits for a worker if need be.
+        """Starts a run of a function. The run is queued until a worker is available.
 
-        key: the same key is the same run of this function, for as long as that is kept.
-        delay: seconds, or text such as "10m", before a worker may take it.
-        priority: 0 to 255; the highest is taken first.
-        labels: only a worker with all of these gets the run.
+        Args:
+            function: The function, or its name.
+            value: The run's input.
+            key: An idempotency key. While this function's run with that key is retained, it is
+                reused.
+            delay: Time before the run may execute: seconds (default 0), or text such as "10m".
+            priority: 0 to 255 (default 10). Higher priorities run first.
+            labels: Only a worker with all of these labels receives the run.
 
-        Raises ValidationError for an input that does not match the function's annotation, and
-        NotFoundError for a name that is not defined.
+        Returns:
+            A `Run` handle, without waiting for the result.
+
+        Raises:
+            ValidationError: An argument is invalid, or `value` does not match the function's
+                annotation.
+            NotFoundError: No function has this name.
 
         Example:
             run = await client.start(greet, "Ada", key="ada")
@@ -454,7 +517,27 @@ class FloClient:
         labels: Mapping[str, object] | None = None,
         timeout: Duration | None = None,
     ) -> Any:
-        """Starts a run and returns its result: `start`, then `Run.result`.
+        """Starts a run and waits for its result: `start`, then `Run.result`.
+
+        Args:
+            function: The function, or its name.
+            value: The run's input.
+            key: An idempotency key. While this function's run with that key is retained, it is
+                reused.
+            delay: Time before the run may execute: seconds (default 0), or text such as "10m".
+            priority: 0 to 255 (default 10). Higher priorities run first.
+            labels: Only a worker with all of these labels receives the run.
+            timeout: Maximum wait for the result, in seconds. Default: no limit.
+
+        Returns:
+            The function's return value.
+
+        Raises:
+            ValidationError: An argument is invalid, or `value` does not match the function's
+                annotation.
+            NotFoundError: No function has this name.
+            RunFailedError: The run failed, was cancelled or timed out.
+            RequestTimeoutError: `timeout` elapsed. The run continues.
 
         Example:
             print(await client.call(greet, "Ada", timeout="1m"))  # Hello, Ada
@@ -467,12 +550,19 @@ class FloClient:
         return await run.result(timeout)
 
     async def emit(self, name: str, data: object = None, *, key: str | None = None) -> Emitted:
-        """Stores an event. It starts the functions with `on=`, ends waits, and cancels runs.
+        """Publishes an event, which starts, resumes or cancels the runs that listen for it.
 
-        data: anything that can be an input, up to 512 KiB as JSON.
-        key: for 24 hours, the same name and key are the same event, whatever the data.
+        Args:
+            name: The event's name, as functions list it in `on=`.
+            data: Any value that can be a function's input, up to 512 KiB as JSON.
+            key: An idempotency key. For 24 hours, an event with the same name and key is a
+                duplicate, whatever its data.
 
-        Raises ValidationError.
+        Returns:
+            An `Emitted` that identifies the stored event.
+
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             emitted = await client.emit("order.placed", {"id": 7}, key="order-7")
@@ -482,14 +572,21 @@ class FloClient:
         return await gateway.events.emit(new_event(name, data, gateway.now_ms(), key))
 
     def subscribe(self, pattern: str, *, replay: int = 0, after: int | None = None) -> Subscription:
-        """The events that match a pattern, in their order, from the start of the block on.
+        """Subscribes to the events whose names match a pattern.
 
-        pattern: a name in which `*` stands for one segment between dots, and a last `>` for the
-            rest. The prefixes `entity:`, `topic:` and `system.` choose other topics than events.
-        replay: begins with so many of the last events that match, up to 100,000.
-        after: begins behind the event with this `sequence`; 0 is before the oldest.
+        Args:
+            pattern: A dotted name, in which `*` matches one segment and a final `>` matches the
+                rest. The prefixes `entity:`, `topic:` and `system.` select topics other than
+                events.
+            replay: First deliver this many of the latest matching events, 0 (default) to 100,000.
+            after: Start after the event with this `sequence`; 0 starts with the oldest.
 
-        Raises ValidationError.
+        Returns:
+            A `Subscription` context manager. It yields events in order, by default those published
+            after its block is entered.
+
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             async with client.subscribe("order.*") as orders:
@@ -508,13 +605,17 @@ class FloClient:
         labels: Mapping[str, object] | None = None,
         worker_id: str | None = None,
     ) -> FunctionWorker:
-        """A worker that serves the functions of an app.
+        """Creates a worker that executes the functions of an app.
 
-        concurrency: how many runs it works on at once, 1 to 10,000. Sleeping runs do not count.
-        labels: what it offers to runs that ask for labels.
-        worker_id: its name in listings; by default the host's with a random end.
+        Args:
+            app: The app that defines the functions.
+            concurrency: Maximum concurrent runs, 1 to 10,000 (default 10). Sleeping runs do not
+                count.
+            labels: The worker's labels, matched against those that a run requires.
+            worker_id: The worker's name in listings. Default: the host name with a random suffix.
 
-        Raises ValidationError.
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             worker = client.new_worker(app, concurrency=100)
@@ -527,13 +628,17 @@ class FloClient:
     def new_endpoint(
         self, app: App, *, url: str, signing_key: str | None = None, unsigned: bool = False
     ) -> FunctionEndpoint:
-        """An ASGI application that serves the functions of an app in place of a worker.
+        """Creates an ASGI application that serves an app's functions instead of a worker.
 
-        url: where the nodes reach it.
-        signing_key: the value of the namespace's secret IRONFLOW_SIGNING_KEY, which signs calls.
-        unsigned: serves calls without a signature, in place of `signing_key`.
+        Args:
+            app: The app that defines the functions.
+            url: The URL at which the nodes reach the application.
+            signing_key: The value of the namespace's secret IRONFLOW_SIGNING_KEY, which signs
+                calls.
+            unsigned: Accept unsigned calls. Use instead of `signing_key`.
 
-        Raises ValidationError.
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             endpoint = client.new_endpoint(app, url="https://shop.example/flo", signing_key="key")
@@ -551,17 +656,18 @@ class FloClient:
         auto_touch: bool = False,
         labels: dict[str, Any] | None = None,
     ) -> ActionWorker:
-        """A worker that runs actions; add their handlers with `@worker.action(name)`.
+        """Creates a worker for actions. Add handlers with `@worker.action(name)`.
 
-        worker_id: must differ from that of every other worker; by default the host's name with a
-            random end.
-        concurrency: how many handlers run at once, 1 to 10,000.
-        action_timeout: seconds after which a handler is cancelled, and its run fails.
-        block_ms: how long one request waits for a task; the worker asks again.
-        auto_touch: whether the worker renews the leases of running handlers.
-        labels: the worker also gets runs that ask for some of these.
+        Args:
+            worker_id: A name that no other worker has. Default: the host name with a random suffix.
+            concurrency: Maximum concurrent handlers, 1 to 10,000 (default 10).
+            action_timeout: Seconds until a handler is cancelled and its run fails (default 300).
+            block_ms: Duration of each long poll in milliseconds (default 30,000).
+            auto_touch: Renew the leases of running handlers automatically.
+            labels: The worker also receives runs that require a subset of these labels.
 
-        Raises ValidationError.
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             worker = client.new_action_worker(concurrency=4, labels={"gpu": True})
@@ -588,22 +694,28 @@ class FloClient:
         message_timeout: Duration = 300.0,
         return_on_disconnect: bool = False,
     ) -> QueueWorker:
-        """A worker that handles the messages of a queue.
+        """Creates a worker that handles the messages of a queue.
 
-        handler: is awaited with a `QueueContext` for each message. When it returns, the message is
-            acknowledged. When it raises, the message is redelivered after a backoff of 1 s, which
-            doubles with each failure, up to 5 min (settings of the queue), and is a dead letter
-            after five deliveries; after `NonRetryableError` at once.
-        concurrency: how many messages are handled at once, 1 to 1,000.
-        batch_size: how many are taken at a time at most, 1 to 100. It takes no more than it can
-            begin within about half a second.
-        block_ms: how long one request waits for messages; the worker asks again.
-        message_timeout: seconds after which a handler is cancelled, which is a failure.
-        return_on_disconnect: whether others get what it has as soon as its connection ends, so that
-            a crash costs no time. Otherwise they get it when its leases end, within 30 s, and a cut
-            in the network makes nobody repeat what it is doing.
+        A message is acknowledged when the handler returns. If the handler raises, the message is
+        redelivered after a backoff that doubles from 1 s to 5 min, and becomes a dead letter after
+        five deliveries; these are settings of the queue. `NonRetryableError` makes it a dead letter
+        at once.
 
-        Raises ValidationError.
+        Args:
+            queue: The queue's name.
+            handler: An async function, called with a `QueueContext` for each message.
+            concurrency: Maximum concurrent handlers, 1 to 1,000 (default 10).
+            batch_size: Maximum messages per fetch, 1 to 100 (default 10). The worker fetches no
+                more than it can start within about half a second.
+            block_ms: Duration of each long poll in milliseconds (default 30,000).
+            message_timeout: Seconds until a handler is cancelled, which counts as a failure
+                (default 300).
+            return_on_disconnect: Redeliver this worker's messages as soon as its connection ends,
+                for fast recovery from a crash. By default they are redelivered when their leases
+                expire, within 30 s, so a brief network failure causes no duplicate work.
+
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             async def handle(ctx: QueueContext) -> None:
@@ -640,21 +752,39 @@ class FloClient:
         claim_min_idle_ms: Duration = 0,
         return_on_disconnect: bool = False,
     ) -> StreamWorker:
-        """A worker that handles the records of a stream, or of several, as a consumer of a group.
+        """Creates a worker that handles stream records as a member of a consumer group.
 
-        streams: in place of `stream`, or more; `ctx.stream` says which one a record is of.
-        handler: as for `new_queue_worker`, with a `StreamContext`; the limit is ten deliveries. In
-            exclusive and key-shared groups, what must come later waits for what has failed.
-        consumer, worker_id: its name in the group; by default the host's with a random end. One
-            that begins again under its name also takes up what it had not acknowledged.
-        concurrency, batch_size, block_ms, message_timeout, return_on_disconnect: as there;
-            `batch_size` up to 1,000.
-        redeliver_pending_on_reconnect: whether it takes up what was given to it, and got lost with
-            a connection or an earlier run; else that comes back when its lease ends.
-        claim_min_idle_ms: not 0: takes over what was delivered to others so long ago, even if they
-            work on it. What workers had when they died comes back without it, within 30 s.
+        A record is acknowledged when the handler returns. If the handler raises, the record is
+        redelivered with backoff, and by default becomes a dead letter after ten deliveries.
+        `NonRetryableError` makes it a dead letter at once. In exclusive and key-shared groups, a
+        failed record holds back those ordered after it.
 
-        Raises ValidationError.
+        Args:
+            stream: The stream's name.
+            streams: Streams to read besides or instead of `stream`. `ctx.stream` names each
+                record's stream.
+            group: The consumer group's name.
+            handler: An async function, called with a `StreamContext` for each record.
+            consumer: The worker's name in the group. Default: `worker_id`. A worker that restarts
+                under the same name resumes its unacknowledged records.
+            worker_id: The worker's name. Default: the host name with a random suffix.
+            concurrency: Maximum concurrent handlers, 1 to 1,000 (default 10).
+            batch_size: Maximum records per fetch, 1 to 1,000 (default 10).
+            block_ms: Duration of each long poll in milliseconds (default 30,000).
+            message_timeout: Seconds until a handler is cancelled, which counts as a failure
+                (default 300).
+            redeliver_pending_on_reconnect: Reclaim this consumer's unacknowledged records after a
+                reconnect or restart (the default). Otherwise they are redelivered when their leases
+                expire.
+            claim_min_idle_ms: Also claim records delivered to other consumers at least this many
+                milliseconds ago, even if they are being handled. Default 0: never. The records of a
+                dead worker are redelivered within 30 s regardless.
+            return_on_disconnect: Redeliver this worker's messages as soon as its connection ends,
+                for fast recovery from a crash. By default they are redelivered when their leases
+                expire, within 30 s, so a brief network failure causes no duplicate work.
+
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             async def handle(ctx: StreamContext) -> None:
@@ -688,18 +818,22 @@ class FloClient:
         wait: Duration | None = None,
         owner: str | None = None,
     ) -> Lock:
-        """A lock that one holder at a time has, in the whole cluster.
+        """Creates a cluster-wide exclusive lock, for use as a context manager.
 
-        The block begins when the lock is taken. It is renewed meanwhile; if that fails, the body is
-        ended, and LockLostError raised. docs/data/key-value.md#locks says what that promises.
+        Entering the block acquires the lock, which is then renewed automatically. If renewal fails,
+        the body is cancelled and LockLostError is raised. See docs/data/key-value.md#locks for the
+        guarantees.
 
-        ttl: after what time the lock is free when its holder has died: seconds, or text as "30s";
-            0.1 s to a day.
-        wait: how long to wait for the lock before LockNotAcquiredError; 0: not at all, None: for
-            ever.
-        owner: what others are told of the holder; by default its host and process.
+        Args:
+            name: The lock's name.
+            ttl: Time until a dead holder's lock expires: seconds (default 30), or text such as
+                "30s"; 0.1 s to a day.
+            wait: Seconds to wait for the lock before LockNotAcquiredError; 0 does not wait.
+                Default: no limit.
+            owner: The holder's name, shown to others. Default: host name and process id.
 
-        Raises ValidationError.
+        Raises:
+            ValidationError: `ttl` or `wait` is invalid.
 
         Example:
             async with client.lock("report", ttl="30s", wait="10s") as lock:
@@ -708,13 +842,17 @@ class FloClient:
         return Lock(self._open_caller, self.kv, f"lock:{name}", self._terms(ttl, wait, owner))
 
     def election(self, name: str, ttl: Duration = 15, *, candidate: str | None = None) -> Election:
-        """An election: of all candidates with this name, one leads.
+        """Creates a candidate in a leader election, for use as a context manager.
 
-        ttl: after what time another one leads when the leader has died; as of `lock`.
-        candidate: what others are told of this one, such as its address; by default its host and
-            process.
+        Args:
+            name: The election's name. Of all its candidates, one leads at a time.
+            ttl: Time until a dead leader is replaced: seconds (default 15), or text such as "15s";
+                0.1 s to a day.
+            candidate: This candidate's name or address, shown to others. Default: host name and
+                process id.
 
-        Raises ValidationError.
+        Raises:
+            ValidationError: `ttl` is invalid.
 
         Example:
             async with client.election("scheduler", candidate="10.0.0.5:8080") as term:

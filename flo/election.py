@@ -14,17 +14,17 @@ from flo.types import GetResult
 
 @dataclass(frozen=True)
 class Leader:
-    """Who leads. The number of the `term` grows with each leader."""
+    """The leader of an election: its candidate `name`, and a `term` that grows with each leader."""
 
     name: str
     term: int
 
 
 class Election:
-    """One candidate leads, the others wait; made by `client.election`.
+    """A candidate in a leader election, from `client.election`.
 
-    The block begins when this candidate leads, with the `Lock` that says so: its `token` is the
-    number of the term. A leader that is lost to the others is followed by the next one.
+    Entering the block waits until this candidate leads, and returns the leader's `Lock`, whose
+    `token` is the term. If the leader dies or becomes unreachable, another candidate takes over.
 
     Example:
         async with client.election("scheduler") as term:
@@ -37,9 +37,12 @@ class Election:
         self._lock = lock
 
     async def leader(self) -> Leader | None:
-        """Who leads now; None while nobody does. Raises FloError.
+        """Returns the current leader, or None if there is none.
 
-        A leader that died is still named until its time to live ends.
+        A dead leader is still reported until its time to live ends.
+
+        Raises:
+            FloError: The request failed.
 
         Example:
             print(await client.election("scheduler").leader())  # None
@@ -47,10 +50,10 @@ class Election:
         return _leader_of(await self._kv.get(self._lock.key))
 
     async def follow(self) -> AsyncGenerator[Leader | None, None]:
-        """Yields who leads, now and after each change, forever. None: nobody.
+        """Yields the current leader and then each new one, or None while there is no leader.
 
-        Goes on after any outage, as long as the client is open. Of several changes in a short time,
-        only the last may be told.
+        Survives outages while the client is open. Of several rapid changes, only the last may be
+        reported.
 
         Example:
             async for leader in client.election("scheduler").follow():

@@ -32,7 +32,13 @@ _E = TypeVar("_E", bound="FloError")
 
 
 class FloError(Exception):
-    """The base of all errors of this package. Errors can be copied and pickled."""
+    """The base class of all Flo errors. Errors can be copied and pickled.
+
+    Attributes:
+        retryable: Whether the same call may succeed later.
+        outcome: "not_applied" if the call had no effect and never will; "unknown" if it may have
+            had one, or still may.
+    """
 
     retryable: bool = False
     outcome: Outcome = "not_applied"
@@ -48,7 +54,7 @@ class FloError(Exception):
 
     @property
     def code(self) -> str:
-        """A stable name, such as NOT_CONNECTED: the class's, or the server's reason."""
+        """A stable error code, such as NOT_CONNECTED, from the class name or server's reason."""
         return _WORD_BREAK.sub("_", type(self).__name__.removesuffix("Error")).upper()
 
     def __reduce__(self) -> tuple[object, ...]:
@@ -64,7 +70,7 @@ def _restored(kind: type[_E], args: tuple[object, ...]) -> _E:
 
 
 class NonRetryableError(FloError):
-    """Raised by a program's own handlers to say: do not run this again. Never by the client."""
+    """Raise this in a handler or function to fail without retries. The client never raises it."""
 
 
 class RunFailedError(FloError):
@@ -80,10 +86,13 @@ class RunFailedError(FloError):
 
 
 class StepError(FloError):
-    """A step, call or wait of a durable function has failed permanently, in every replay too.
+    """A step, call or wait of a durable function failed permanently. Replays raise it again.
 
-    `step` is its name, and `error` the text of its last error. `error_type` is the name of that
-    error's class, also through calls; None if no code has raised it, as with a cancelled call.
+    Attributes:
+        step: The step's name.
+        error: The text of its last error.
+        error_type: That error's class name, also across nested calls. None if no exception caused
+            the failure, as with a cancelled call.
     """
 
     outcome: Outcome = "unknown"
@@ -96,9 +105,11 @@ class StepError(FloError):
         self.error_type: str | None = named[1] if named else None
 
     def caused_by(self, *kinds: type[BaseException]) -> bool:
-        """Whether `error_type` names one of these classes, or a subclass in the same module.
+        """Returns whether the step failed with one of the given exception classes.
 
-        Subclasses in other modules do not count: a later replay may not have imported them.
+        Args:
+            kinds: The classes to compare with `error_type`. Their subclasses match only if defined
+                in the same module, since a replay may not have imported others.
 
         Example:
             error = StepError("charge", "ConnectionResetError: no answer")
@@ -111,22 +122,21 @@ class StepError(FloError):
 
 
 class WaitTimeoutError(StepError):
-    """The timeout of a `ctx.receive` without a default, or of a call, is over."""
+    """A `ctx.receive` without a default, or a `ctx.call`, timed out in a durable function."""
 
 
 class LeaseLostError(FloError):
-    """Another consumer has got the message or record since, as its lease had ended: leave it to
-    that one."""
+    """The lease expired and another consumer received the message or record: stop handling it."""
 
 
 class LockLostError(FloError):
-    """The lock is not held, or no more: stop what it protects. The message says why."""
+    """The lock is not held, or was lost: stop the work that it protects. The message says why."""
 
     outcome: Outcome = "unknown"
 
 
 class LockNotAcquiredError(FloError):
-    """Somebody else had the lock for as long as the program wanted to wait."""
+    """The lock did not become free within its `wait` time."""
 
     retryable = True
 
@@ -142,31 +152,31 @@ class ConnectionFailedError(FloError):
 
 
 class InvalidEndpointError(FloError):
-    """The endpoint cannot be understood: write `host:port`, several with commas between."""
+    """The endpoint cannot be parsed. Pass one or more `host:port`, separated by commas."""
 
 
 class WrongLoopError(FloError):
-    """The client was opened in another event loop, thread or process: open one in this one."""
+    """The client was opened in another event loop, thread or process: open a new client here."""
 
 
 class UnexpectedEofError(FloError):
-    """The connection ended before the answer came, and no time or try was left for another."""
+    """The connection closed before the response arrived, with no time or attempts left to retry."""
 
     retryable = True
     outcome: Outcome = "unknown"
 
 
 class RequestTimeoutError(FloError, asyncio.TimeoutError):
-    """No answer within the call's time: check the outcome, or allow more with `timeout_ms`."""
+    """No response arrived in time. Check `outcome` before retrying, or raise `timeout_ms`."""
 
     retryable = True
     outcome: Outcome = "unknown"
 
 
 class ProtocolError(FloError):
-    """A node sent something that is not the protocol; its connection was dropped.
+    """A node's response violated the protocol, so its connection was dropped.
 
-    Check that the address is the client port of a Flo node, and that versions fit.
+    Check that the address is the client port of a Flo node, and that the versions are compatible.
     """
 
     retryable = True
@@ -177,15 +187,15 @@ class InvalidMagicError(ProtocolError):
 
 
 class InvalidChecksumError(ProtocolError):
-    """An answer was damaged in transit."""
+    """A response was corrupted in transit."""
 
 
 class PayloadTooLargeError(ProtocolError):
-    """An answer is longer than the client accepts (64 MiB)."""
+    """A response exceeds the client's limit of 64 MiB."""
 
 
 class IncompleteResponseError(ProtocolError):
-    """An answer lacks expected fields: node and client may have incompatible versions."""
+    """A response lacks expected fields: node and client may have incompatible versions."""
 
 
 class TableMismatchError(ProtocolError):
@@ -214,7 +224,7 @@ class NamespaceTooLargeError(ValidationError):
 
 
 class KeyTooLargeError(ValidationError):
-    """The key is longer than 4095 bytes less its namespace."""
+    """The key and its namespace together are longer than 4,095 bytes."""
 
 
 class ValueTooLargeError(ValidationError):
@@ -222,7 +232,7 @@ class ValueTooLargeError(ValidationError):
 
 
 class BlockTooLongError(ValidationError):
-    """A wait longer than 300000 ms."""
+    """`block_ms` or `wait_ms` exceeds the limit of 300,000 ms."""
 
 
 class ServerError(FloError):
@@ -264,10 +274,10 @@ class NotFoundError(ServerError):
 
 
 class NoSuchTransactionError(NotFoundError):
-    """The transaction has ended, expired, or was lost with its leader: begin another one.
+    """The transaction has ended, expired, or was lost in a leader change: begin another one.
 
-    If `outcome` is "unknown", an earlier try of this commit may have made its changes, and the
-    partition no longer knows: read the keys. So it is with a commit by another program.
+    If `outcome` is "unknown", an earlier attempt may have committed it: read the keys to find out.
+    Do the same if another program may have committed it.
     """
 
     default_message = "No such transaction is open"
@@ -290,7 +300,7 @@ class CrossShardError(BadRequestError):
 
 
 class TransactionTooLargeError(BadRequestError):
-    """The transaction has no room for this write; it stays open, to commit or to roll back."""
+    """This write would exceed the transaction's size limit. It can still commit or roll back."""
 
     default_message = "The transaction is too large"
 
@@ -308,7 +318,7 @@ class TxnUnsupportedOpError(FloError):
 
 
 class ConflictError(ServerError):
-    """The required version or condition does not hold: read again, then decide."""
+    """The required version or condition does not hold: read the current state before retrying."""
 
     default_message = "Conflict"
     default_status = StatusCode.CONFLICT
@@ -359,7 +369,7 @@ class InternalServerError(ServerError):
 
 
 class GenericServerError(ServerError):
-    """A refusal with a status that has no class of its own; see `status_code`."""
+    """A server error whose status has no specific exception class; see `status_code`."""
 
     default_message = "Generic error"
 

@@ -1,10 +1,4 @@
-"""Key-value operations, reached as `client.kv`.
-
-Every operation may be given `timeout_ms`, else the client's counts. Writes are durable on a
-majority of replicas when they return, and are executed exactly once, also when the client tries
-them again after a lost connection. Reads see every write that returned before they began. All raise
-`FloError`; see `flo.exceptions` for what an error says about the write.
-"""
+"""Key-value operations, available as `client.kv`."""
 
 import asyncio
 import json
@@ -99,7 +93,12 @@ _DELETES_AT_ONCE = 512
 
 
 class KVOperations:
-    """The key-value operations of one client.
+    """Key-value operations, available as `client.kv`.
+
+    A write is durable on a majority of replicas when it returns, and executes exactly once, even if
+    the client retries it. Reads see every write that returned before they began, unless they set
+    `stale`. Any request can raise a `FloError`, whose `outcome` says whether a write may have been
+    applied. Durations may also be a `timedelta`, or text such as "2s".
 
     Example:
         await client.kv.put("greeting", b"hello")
@@ -117,11 +116,20 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> GetResult | None:
-        """Reads a value and its version; None when the key does not exist.
+        """Reads a key's value and version.
 
-        With `wait_ms` it waits for that: until the key exists, or, with `WaitFor.CHANGE`, until it
-        has another version than now. None then means that nothing came in time. The wait comes on
-        top of the call's time-out.
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            options: `namespace`, `stale`, `wait_ms` and `wait_for`. With `wait_ms`, the call waits
+                until the key exists or, with `WaitFor.CHANGE`, until its version changes. The wait
+                is added to the time limit.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `GetResult`, or None if the key does not exist or the wait timed out.
+
+        Raises:
+            ValidationError: The key is invalid, or `stale` is combined with `wait_ms`.
 
         Example:
             await client.kv.put("user:7", b"Ada")
@@ -162,11 +170,19 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> PutResult:
-        """Stores a value, and returns the version that made. Text is stored as UTF-8, a dict or a
-        list as JSON.
+        """Stores a value under a key.
 
-        Raises ConflictError when `cas_version` is not the key's version, or the condition does not
-        hold.
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            value: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            options: `ttl_ms` (default: no expiry), `condition`, `cas_version` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `PutResult` with the key's new `version`.
+
+        Raises:
+            ConflictError: `cas_version` is not the key's version, or `condition` does not hold.
 
         Example:
             stored = await client.kv.put("user:7", b"Ada")
@@ -199,7 +215,18 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bool:
-        """Deletes a key, and returns whether it existed. Raises ConflictError as `put` does.
+        """Deletes a key.
+
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            options: `cas_version` (the version that the key must have) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            Whether the key existed.
+
+        Raises:
+            ConflictError: `cas_version` is not the key's version.
 
         Example:
             print(await client.kv.delete("user:7"))  # False
@@ -223,9 +250,17 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> list[MGetEntry]:
-        """Reads up to 256 keys: one entry for each in the order asked, also for a missing one.
+        """Reads several keys in one request.
 
-        Each value is current; together they are no snapshot if the keys live in several partitions.
+        Each value is current, but keys in different partitions are not read as one snapshot.
+
+        Args:
+            keys: Up to 256 keys.
+            options: `stale` (let any replica respond) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            One `MGetEntry` per key, in the same order. `found` is False for a missing key.
 
         Example:
             for entry in await client.kv.mget(["user:7", "user:8"]):
@@ -253,10 +288,18 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> ScanResult:
-        """One page of the names that begin with a prefix, in byte order.
+        """Lists one page of key names, in byte order.
 
-        A page may hold fewer names than `limit` before the last one. Keys written or removed
-        between two pages may or may not show; every other key shows exactly once.
+        Any page may hold fewer names than `limit`. Keys written or deleted between pages may or may
+        not appear; every other key appears exactly once.
+
+        Args:
+            prefix: List only keys with this prefix. Default: all keys.
+            options: `limit` (1 to 1,024, default 1,024), `cursor`, `stale` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `ScanResult` with the `names`, and the `cursor` for the next page.
 
         Example:
             page = await client.kv.scan("user:")
@@ -286,10 +329,23 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> IncrResult:
-        """Adds to a counter, and returns the new value. A new counter begins at 0.
+        """Atomically adds to a signed 64-bit counter, which `counter` reads.
 
-        Raises BadRequestError when the key holds something else, such as text, or the sum leaves
-        64 bits. `counter` reads the value.
+        A missing key starts at 0. An existing key keeps its expiry.
+
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            options: `delta` (default 1, may be negative) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            An `IncrResult` with the new `value` and `version`.
+
+        Raises:
+            ValidationError: The key is invalid, or `delta` exceeds 64 bits.
+            BadRequestError: The value is not a counter, or the sum overflows.
+            RequestTimeoutError: No response arrived in time. If `outcome` is "unknown", calling
+                again may add twice.
 
         Example:
             print((await client.kv.incr("visits")).value)  # 1
@@ -316,9 +372,18 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> int | None:
-        """Reads a counter without changing it; None when the key does not exist.
+        """Reads a counter that `incr` wrote, without changing it.
 
-        Raises BadRequestError when the key holds something else.
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            options: `namespace`, `stale`, `wait_ms` and `wait_for`, as for `get`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The counter's value, or None if the key does not exist.
+
+        Raises:
+            BadRequestError: The value is not a counter.
 
         Example:
             await client.kv.incr("logins")
@@ -344,9 +409,17 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Sets the time to live of a key, from now; 0 removes it. The version stays.
+        """Sets or removes a key's time to live, without changing its version.
 
-        Raises NotFoundError when the key does not exist, ConflictError as `put` does.
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            ttl_ms: Milliseconds from now until the key expires; 0 removes the expiry.
+            options: `cas_version` (the version that the key must have) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The key does not exist.
+            ConflictError: `cas_version` is not the key's version.
 
         Example:
             await client.kv.put("session:9", b"token")
@@ -372,7 +445,18 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Sets the time to live of a key, from now: `expire` for a time that is not 0.
+        """Sets a key's time to live. Unlike `expire`, it rejects 0.
+
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            ttl_ms: Milliseconds from now until the key expires.
+            options: `cas_version` (the version that the key must have) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            ValidationError: `ttl_ms` is 0 or invalid.
+            NotFoundError: The key does not exist.
+            ConflictError: `cas_version` is not the key's version.
 
         Example:
             await client.kv.put("session:9", b"token", PutOptions(ttl_ms=60_000))
@@ -390,7 +474,16 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Removes the time to live of a key. Raises as `expire` does.
+        """Removes a key's time to live, so that it never expires.
+
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            options: `cas_version` (the version that the key must have) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The key does not exist.
+            ConflictError: `cas_version` is not the key's version.
 
         Example:
             await client.kv.put("session:9", b"token", PutOptions(ttl_ms=60_000))
@@ -405,7 +498,12 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bool:
-        """Whether a key exists, without reading its value.
+        """Returns whether a key exists, without reading its value.
+
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            options: `stale` (let any replica respond) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             print(await client.kv.exists("user:7"))  # False
@@ -425,9 +523,15 @@ class KVOperations:
     async def ttl(
         self, key: str | bytes, *, namespace: str | None = None, timeout_ms: Duration | None = None
     ) -> int | None:
-        """How many milliseconds a key still lives; None if it does not expire.
+        """Returns a key's remaining time to live in milliseconds, or None if it never expires.
 
-        Raises NotFoundError when the key does not exist.
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The key does not exist.
 
         Example:
             await client.kv.put("session:9", b"token", PutOptions(ttl_ms=60_000))
@@ -450,9 +554,15 @@ class KVOperations:
         namespace: str | None = None,
         timeout_ms: Duration | None = None,
     ) -> int:
-        """Deletes any number of keys; returns how many existed.
+        """Deletes several keys. Not atomic: after an error, some may already be deleted.
 
-        Each is deleted on its own, so after an error some are gone and others are not.
+        Args:
+            keys: Any number of keys.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit of each request in milliseconds. Default: the client's.
+
+        Returns:
+            The number of keys that existed.
 
         Example:
             print(await client.kv.delete_many(["user:7", "user:8"]))  # 0
@@ -484,11 +594,19 @@ class KVOperations:
         namespace: str | None = None,
         timeout_ms: Duration | None = None,
     ) -> int:
-        """Deletes all keys that begin with a prefix; returns how many there were.
+        """Deletes all keys with a prefix. Queues and streams are not affected.
 
-        An empty prefix means the whole namespace, and needs `everything`. Keys are deleted in
-        steps, each within the time-out: what is written meanwhile may stay, and after an error some
-        keys are gone. Queues and streams stay.
+        Keys are deleted in batches: those written meanwhile may remain, and after an error some may
+        already be deleted.
+
+        Args:
+            prefix: The prefix. An empty one selects the whole namespace.
+            everything: Must be True to allow an empty prefix.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit of each request in milliseconds. Default: the client's.
+
+        Returns:
+            The number of keys deleted.
 
         Example:
             await client.kv.put("session:9", b"token")
@@ -531,20 +649,26 @@ class KVOperations:
         mark_current: bool = False,
         namespace: str | None = None,
     ) -> AsyncGenerator[KVChange, None]:
-        """Yields the present value of a key, then its changes, forever; or those of all keys with a
-        prefix.
+        """Yields the current state of a key, or of all keys with a prefix, and then each change.
 
-        Each change has the newest state of its key, so several quick changes may come as one; the
-        last always comes. Goes on through any outage, as long as the client is open; only permanent
-        refusals end it.
+        Rapid changes may be merged, but a key's latest state is always delivered. The watch
+        survives outages while the client is open; only a permanent error ends it.
 
-        after: the position of an earlier change, or for a key the version that is known; only what
-        has changed since is told.
-        tail: begins with what changes after the first question to the server.
-        mark_current: adds an item, with `current` set, once everything present was told.
+        After a long interruption, missed changes may no longer be retained. A prefix watch then
+        yields an item with `compacted` set, followed by all current keys.
 
-        After a long break, some changes may no longer be known. Then an item with `compacted` set
-        says so, and all present keys follow; a key alone needs none.
+        Args:
+            key: The key to watch.
+            prefix: The prefix to watch, instead of `key`.
+            after: Yield only changes after this `KVChange.position` or, for one key, this version.
+            tail: Skip the current state, and yield only changes after the first request.
+            mark_current: Yield an item with `current` set once the current state has been
+                delivered.
+            namespace: Overrides the client's namespace.
+
+        Raises:
+            ValidationError: Both or neither of `key` and `prefix` are passed, or `tail` is combined
+                with `after`.
 
         Example:
             await client.kv.put("config/color", b"blue")
@@ -584,11 +708,19 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> list[VersionEntry]:
-        """Returns the last versions of a key, newest first; none if it was never written.
+        """Reads the latest versions of a key.
 
-        A key keeps up to 64 versions before the current one, as many as fit in 64 KiB, unless its
-        namespace has another bound. Those of a deleted key are kept for up to an hour.
-        Large values can shorten the list.
+        A key retains up to 64 earlier versions within 64 KiB, unless its namespace sets another
+        limit. Those of a deleted key are retained for up to an hour. Large values can shorten the
+        list.
+
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            options: `limit` (1 to 65, default 10) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The versions, newest first. Empty if the key was never written.
 
         Example:
             await client.kv.put("price", b"10")
@@ -623,10 +755,20 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> GetJsonResult[object] | None:
-        """Reads a part of a JSON document; None when there is no such key, or nothing at the path.
+        """Reads part of a JSON document.
 
-        A path is `$`, then `.field`, `['field']` and `[index]` in any number. Raises
-        BadRequestError when the value of the key is no JSON document.
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            path: `$` (the whole document), followed by any number of `.field`, `['field']` and
+                `[index]`.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The parsed `value` and the key's `version`, or None if the key or path does not exist.
+
+        Raises:
+            BadRequestError: The key's value is not JSON.
 
         Example:
             await client.kv.json_set("user:7", "$", '{"name": "Ada", "tags": ["new"]}')
@@ -658,14 +800,26 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> PutResult:
-        """Sets a part of a JSON document, and returns the new version. Text is JSON already; a dict
-        or a list becomes JSON.
+        """Sets part of a JSON document.
 
-        `$` replaces the whole document or creates the key. Otherwise the key and the path must
-        exist, except the last step: a new field, or the index after the last. The rest of the
-        document stays byte for byte, as does its time to live; concurrent changes to different
-        fields are all kept. Raises NotFoundError, and BadRequestError for invalid JSON, which names
-        the line and the column.
+        The path `$` replaces the document or creates the key. Any other path must exist, except
+        that its last segment may be a new field or the next array index. The rest of the document
+        and its time to live are preserved exactly, as are concurrent changes to other fields.
+
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            path: `$` (the whole document), followed by any number of `.field`, `['field']` and
+                `[index]`.
+            json_value: JSON text, or a dict or list to encode as JSON.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `PutResult` with the key's new `version`.
+
+        Raises:
+            NotFoundError: The key or the path's parent does not exist.
+            BadRequestError: The JSON is invalid. The message names the line and column.
 
         Example:
             await client.kv.json_set("user:7", "$", {"name": "Ada"})
@@ -692,9 +846,20 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> PutResult | None:
-        """Deletes a part of a JSON document, and returns the new version.
+        """Deletes part of a JSON document. The default path, `$`, deletes the key.
 
-        `$` deletes the key, and returns None. Raises NotFoundError if there is nothing at the path.
+        Args:
+            key: The key. Text is encoded as UTF-8.
+            path: `$` (the whole document), followed by any number of `.field`, `['field']` and
+                `[index]`.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `PutResult` with the new `version`, or None if the key was deleted.
+
+        Raises:
+            NotFoundError: The path does not exist.
 
         Example:
             await client.kv.json_set("user:7", "$", '{"name": "Ada", "age": 36}')
@@ -716,11 +881,15 @@ class KVOperations:
     def transaction(
         self, routing_key: str | bytes, *, timeout_ms: Duration | None = None
     ) -> TransactionBlock:
-        """Returns a block that runs a transaction on keys in the partition of `routing_key`.
+        """Returns a context manager that runs one transaction.
 
-        It begins with the block, commits at its end, and rolls back after an exception. Errors of
-        `begin` and `commit` are raised from the block: after a ConflictError, nothing was changed.
-        `timeout_ms` applies to `begin`. Each call makes one transaction.
+        The transaction begins on entry, commits on exit, and rolls back after an exception. The
+        block raises the errors of `begin` and `commit`; after a ConflictError, nothing was changed.
+
+        Args:
+            routing_key: Selects the partition, which must hold all keys of the transaction. Use the
+                same `{tag}` in all of them.
+            timeout_ms: Time limit of `begin` in milliseconds. Default: the client's.
 
         Example:
             async with client.kv.transaction("{order:7}") as txn:
@@ -732,10 +901,16 @@ class KVOperations:
     async def begin(
         self, routing_key: str | bytes, *, timeout_ms: Duration | None = None
     ) -> Transaction:
-        """Begins a transaction that lasts until `commit` or `rollback`; see `flo.kv_txn`.
+        """Begins a transaction that stays open until `commit` or `rollback`.
 
-        As a context manager it rolls back at the end of its block, unless `commit` was called. Use
-        `transaction` for a block that commits.
+        Args:
+            routing_key: Selects the partition, which must hold all keys of the transaction. Use the
+                same `{tag}` in all of them.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `Transaction`. As a context manager it rolls back on exit, unless `commit` was called.
+            Use `transaction` for a block that commits.
 
         Example:
             async with await client.kv.begin("{order:7}") as txn:
@@ -754,12 +929,17 @@ class KVOperations:
         return Transaction(self._caller, namespace, partition, opened)
 
     def resume(self, txn_id: int) -> Transaction:
-        """Returns an open transaction by its id, also if another connection or program has begun
-        it.
+        """Returns a handle to an open transaction, which another client may have begun.
 
-        This sends nothing: the first operation shows whether the transaction is still open. It uses
-        this client's namespace. As a context manager it behaves like one from `begin`. Raises
-        NoSuchTransactionError for a number that is no id in this cluster.
+        Sends no request: the first operation shows whether the transaction is still open. The
+        handle uses this client's namespace. As a context manager it rolls back on exit, unless
+        `commit` was called.
+
+        Args:
+            txn_id: The transaction's `id`.
+
+        Raises:
+            NoSuchTransactionError: The number cannot be a transaction id in this cluster.
 
         Example:
             begun = await client.kv.begin("{order:7}")

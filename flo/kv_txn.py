@@ -92,8 +92,9 @@ class Transaction:
 
     @property
     def outbox(self) -> Outbox:
-        """Writes for any partition, and starts of runs, that happen if and only if this object
-        commits the transaction."""
+        """The `Outbox` for writes to any partition and for starting runs. These take effect if and
+        only if this object commits the transaction.
+        """
         if self._letters is None:
             self._letters = Letters(Gateway(self._caller, self._namespace), self._check_unsent)
         return self._letters.outbox
@@ -104,10 +105,19 @@ class Transaction:
         value: Payload,
         options: PutOptions | None = None,
     ) -> PutResult:
-        """Stores a value at the commit. The version is unknown until then, and returned as 0.
+        """Stores a value when the transaction commits.
 
-        Raises ConflictError when a condition does not hold now; CrossShardError for a key of
-        another partition.
+        Args:
+            key: A key in the transaction's partition.
+            value: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            options: `ttl_ms` (default: no expiry), `condition` and `cas_version`.
+
+        Returns:
+            A `PutResult` with version 0, since the commit assigns the version.
+
+        Raises:
+            ConflictError: `condition` or `cas_version` does not hold now.
+            CrossShardError: The key is in another partition.
 
         Example:
             async with client.kv.transaction("{a}") as txn:
@@ -123,7 +133,13 @@ class Transaction:
         return PutResult(0)
 
     async def get(self, key: str | bytes) -> GetResult | None:
-        """Reads a value: the transaction's own change, with version 0, or the current value.
+        """Reads a key, including this transaction's uncommitted changes.
+
+        Args:
+            key: A key in the transaction's partition.
+
+        Returns:
+            A `GetResult`, or None if the key does not exist. An uncommitted value has version 0.
 
         Example:
             async with client.kv.transaction("{a}") as txn:
@@ -139,7 +155,11 @@ class Transaction:
         return marked(GetResult(value, version), is_counter=is_counter)
 
     async def delete(self, key: str | bytes, options: DeleteOptions | None = None) -> None:
-        """Removes a key at the commit.
+        """Deletes a key when the transaction commits.
+
+        Args:
+            key: A key in the transaction's partition.
+            options: `cas_version`, the version that the key must have.
 
         Example:
             async with client.kv.transaction("{a}") as txn:
@@ -152,7 +172,11 @@ class Transaction:
         )
 
     async def incr(self, key: str | bytes, delta: int = 1) -> None:
-        """Adds to a counter at the commit.
+        """Adds to a counter when the transaction commits.
+
+        Args:
+            key: A key in the transaction's partition.
+            delta: The amount to add (default 1, may be negative).
 
         Example:
             async with client.kv.transaction("{a}") as txn:
@@ -165,9 +189,15 @@ class Transaction:
     async def expire(
         self, key: str | bytes, ttl_ms: Duration, options: KVExpireOptions | None = None
     ) -> None:
-        """Lets a key expire `ttl_ms` after the commit; 0 removes its time to live.
+        """Sets or removes a key's time to live when the transaction commits.
 
-        Raises NotFoundError when the key does not exist.
+        Args:
+            key: A key in the transaction's partition.
+            ttl_ms: Milliseconds from the commit until the key expires; 0 removes the expiry.
+            options: `cas_version`, the version that the key must have.
+
+        Raises:
+            NotFoundError: The key does not exist.
 
         Example:
             async with client.kv.transaction("{a}") as txn:
@@ -182,7 +212,10 @@ class Transaction:
         )
 
     async def exists(self, key: str | bytes) -> bool:
-        """Whether a key exists, as the transaction sees it.
+        """Returns whether a key exists, including this transaction's uncommitted changes.
+
+        Args:
+            key: A key in the transaction's partition.
 
         Example:
             async with client.kv.transaction("{a}") as txn:
@@ -196,32 +229,39 @@ class Transaction:
         self._refuse("scan")
 
     async def mget(self, *_args: object, **_options: object) -> None:
-        """Raises TxnUnsupportedOpError: get the keys one by one."""
+        """Raises TxnUnsupportedOpError. In a transaction, call `get` for each key."""
         self._refuse("mget")
 
     async def json_get(self, *_args: object, **_options: object) -> None:
-        """Raises TxnUnsupportedOpError: get the document, and decode it."""
+        """Raises TxnUnsupportedOpError. In a transaction, `get` the document and parse it."""
         self._refuse("json_get")
 
     async def json_set(self, *_args: object, **_options: object) -> None:
-        """Raises TxnUnsupportedOpError: put the document."""
+        """Raises TxnUnsupportedOpError. In a transaction, `put` the whole document."""
         self._refuse("json_set")
 
     async def json_del(self, *_args: object, **_options: object) -> None:
-        """Raises TxnUnsupportedOpError: put the document."""
+        """Raises TxnUnsupportedOpError. In a transaction, `put` the whole document."""
         self._refuse("json_del")
 
     async def history(self, *_args: object, **_options: object) -> None:
-        """Raises TxnUnsupportedOpError: ask outside the transaction."""
+        """Raises TxnUnsupportedOpError. Call `client.kv.history` outside the transaction."""
         self._refuse("history")
 
     async def commit(self) -> KVCommitResult:
-        """Makes all changes at once, under one version, and ends the transaction.
+        """Applies all changes atomically, under one version, and ends the transaction.
 
-        Raises ConflictError if a condition no longer holds, with nothing changed, and
-        NoSuchTransactionError if the transaction was lost. After an error whose `outcome` is
-        "unknown", call it again: the changes are made only once. If that error is a
-        NoSuchTransactionError, the partition no longer knows the outcome: read the keys instead.
+        After an error whose `outcome` is "unknown", call it again: the changes are applied only
+        once.
+
+        Returns:
+            A `KVCommitResult` with the version and the number of operations.
+
+        Raises:
+            ConflictError: A condition no longer holds. Nothing was changed.
+            NoSuchTransactionError: The transaction was lost. If `outcome` is "unknown", it may have
+                committed earlier: read the keys to find out.
+            TxnFinishedError: This object has already ended the transaction.
 
         Example:
             txn = await client.kv.begin("{a}")
@@ -248,8 +288,9 @@ class Transaction:
     async def rollback(self) -> None:
         """Discards all changes. Does nothing if this object has already ended the transaction.
 
-        Raises NoSuchTransactionError if a resumed transaction is not open: it may have been
-        committed.
+        Raises:
+            NoSuchTransactionError: A transaction from `resume` is no longer open. It may have been
+                committed.
 
         Example:
             txn = await client.kv.begin("{a}")

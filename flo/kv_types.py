@@ -7,14 +7,15 @@ from flo.wire.counters import number_of
 
 @dataclass(frozen=True, slots=True)
 class KVChange:
-    """The newest state of a key that has changed.
+    """The latest state of a changed key, yielded by `kv.watch`.
 
-    `value` is None if the key is gone: deleted or expired. Give `position` to another watch as
-    `after`, and it goes on behind this change.
-
-    Two kinds of items are about no key; their `key` is empty. With `compacted`, some changes are no
-    longer known: forget all keys, since the present ones follow. With `current`, which only comes
-    if `mark_current` was given, everything present has been told.
+    Attributes:
+        key: The key. Empty in the `compacted` and `current` markers.
+        value: The value, or None if the key was deleted or has expired.
+        position: Pass it as `after` to resume a watch after this change.
+        compacted: Marks that missed changes are no longer retained. Discard all cached keys: the
+            current ones follow.
+        current: Marks that the current state has been delivered. Needs `mark_current`.
     """
 
     key: str
@@ -27,5 +28,5 @@ class KVChange:
 
     @property
     def counter(self) -> int | None:
-        """The number, if `incr` has written the value."""
+        """The value as an integer if `incr` wrote it, otherwise None."""
         return number_of(self.value) if self.is_counter and self.value is not None else None

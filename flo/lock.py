@@ -1,8 +1,8 @@
-"""Locks, made by `client.lock`. docs/data/key-value.md#locks says what they promise.
+"""Distributed locks, from `client.lock`. See docs/data/key-value.md#locks for the guarantees.
 
-A lock is a key with a time to live. Whoever creates the key has the lock, and renews it; the key's
-version is the fencing token. Whoever releases it writes another value, which wakes those who wait,
-and expires at once.
+A lock is a key with a time to live. The client that creates the key holds the lock and renews it;
+the key's version is the fencing token. A release writes another value, which wakes the waiters and
+expires at once.
 """
 
 import asyncio
@@ -72,10 +72,9 @@ _lines: WeakKeyDictionary[Caller, _Lines] = WeakKeyDictionary()
 
 
 class Lock:
-    """A lock that ends by itself when its holder dies; made by `client.lock`.
+    """A distributed lock that expires if its holder dies, from `client.lock`.
 
-    It cannot be taken twice by the same holder. Holders of one program get it in the order in which
-    they asked.
+    It is not reentrant. Waiters that share a client acquire it in the order of their requests.
 
     Example:
         async with client.lock("report", ttl="30s") as lock:
@@ -112,19 +111,22 @@ class Lock:
 
     @property
     def key(self) -> str:
-        """The key that is the lock."""
+        """The key under which the lock is stored."""
         return self._key
 
     @property
     def token(self) -> int:
-        """The fencing token: a number that grows with each holder. 0 before the first one.
+        """The fencing token, which increases with each holder. 0 until first acquired.
 
-        Give it to what the lock protects, which refuses a lower one than it has seen.
+        Pass it to the protected resource, which should reject tokens lower than one it has seen.
         """
         return self._token
 
     def check(self) -> None:
-        """Raises LockLostError unless the lock is held; sends nothing.
+        """Checks that the lock is still held, without sending a request.
+
+        Raises:
+            LockLostError: The lock is not held.
 
         Example:
             async with client.lock("report") as lock:
@@ -135,14 +137,18 @@ class Lock:
             raise LockLostError(f"{self._key}: {self._why}")
 
     async def acquire(self) -> bool:
-        """Takes the lock; returns False if it was not free within `wait`.
+        """Acquires the lock, and renews it until `release`.
 
-        It is then renewed until `release`, which is also needed when it was lost. Rather use
-        `async with`, which releases it in any case, and ends its body when the lock is lost; after
-        this call, ask `check`.
+        Call `release` even if the lock was lost, and `check` before each step that needs the lock.
+        Prefer `async with`, which always releases the lock, and cancels its body if the lock is
+        lost.
 
-        Raises FloError when the cluster could not be reached in that time. The lock may then be
-        taken for its time to live.
+        Returns:
+            True, or False if the lock did not become free within its `wait` time.
+
+        Raises:
+            FloError: The cluster was unreachable in that time. The lock may have been acquired, and
+                then stays held until its time to live ends.
 
         Example:
             lock = client.lock("report", wait=0)
@@ -172,9 +178,10 @@ class Lock:
         return is_taken
 
     async def release(self) -> bool:
-        """Frees the lock; returns whether it was held until now.
+        """Releases the lock. If the cluster is unreachable, it expires after its time to live.
 
-        When the cluster cannot be reached, the lock ends with its time to live.
+        Returns:
+            Whether the lock was held until this call.
 
         Example:
             lock = client.lock("report")

@@ -7,13 +7,13 @@ from flo.argument_types import Duration, Payload
 
 
 class MessageSeq(int):
-    """The sequence number of a message: an ordinary number, which knows a little more.
+    """A message's sequence number: an `int` with two extra attributes.
 
-    That of a dequeued message has the `token` of its delivery: `ack`, `nack` and `touch` change
-    nothing if another consumer has got the message since. 0 is no particular delivery.
-
-    That of an enqueued one is `repeated` if nothing was added, because it belongs to an earlier
-    message with the same dedup key.
+    Attributes:
+        token: Identifies the delivery of a dequeued message, so that `ack`, `nack` and `touch` do
+            nothing once another consumer has received it. 0 means no particular delivery.
+        repeated: Whether `enqueue` added nothing, and returned the number of an earlier message
+            with the same `dedup_key`.
     """
 
     token: int
@@ -45,11 +45,13 @@ class Delivery(IntEnum):
 
 @dataclass
 class EnqueueOptions:
-    """How a message is stored.
+    """Options for `queue.enqueue` and `queue.enqueue_batch`.
 
-    priority: 0 to 255; lower numbers are delivered first.
-    delay_ms: the message is delivered after this time.
-    dedup_key: the message is skipped if one with this key was enqueued in the last five minutes.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        priority: 0 (default) to 255. Lower numbers are delivered first.
+        delay_ms: Milliseconds until delivery (default 0).
+        dedup_key: Skip the message if one with this key was enqueued in the last five minutes.
     """
 
     namespace: str | None = None
@@ -60,11 +62,14 @@ class EnqueueOptions:
 
 @dataclass
 class DequeueOptions:
-    """How messages are taken.
+    """Options for `queue.dequeue` and `queue.consume`.
 
-    block_ms: how long to wait for a first message, at most 300,000; None or 0 does not wait.
-    visibility_ms: how long they are leased to the caller; None is the queue's setting, 30 s unless
-        it was changed.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        block_ms: Milliseconds to wait for the first message, up to 300,000. With None (default) or
+            0, `dequeue` does not wait.
+        visibility_ms: Lease duration in milliseconds. Default: 30 s, or for `dequeue` the queue's
+            setting.
     """
 
     namespace: str | None = None
@@ -74,14 +79,24 @@ class DequeueOptions:
 
 @dataclass
 class AckOptions:
-    """Where the queue is."""
+    """Options for `queue.ack`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+    """
 
     namespace: str | None = None
 
 
 @dataclass
 class NackOptions:
-    """Whether returned messages are delivered again, after `delay_ms`, or become dead letters."""
+    """Options for `queue.nack`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        to_dlq: Make the messages dead letters instead of redelivering them.
+        delay_ms: Milliseconds until delivery (default 0).
+    """
 
     namespace: str | None = None
     to_dlq: bool = False
@@ -90,7 +105,12 @@ class NackOptions:
 
 @dataclass
 class QueueTouchOptions:
-    """How much longer messages stay leased, from now; None is the queue's setting."""
+    """Options for `queue.touch`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        extend_ms: The new lease duration in milliseconds from now. Default: the queue's setting.
+    """
 
     namespace: str | None = None
     extend_ms: Duration | None = None
@@ -98,14 +118,23 @@ class QueueTouchOptions:
 
 @dataclass
 class PeekOptions:
-    """Where the queue is."""
+    """Options for `queue.peek`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+    """
 
     namespace: str | None = None
 
 
 @dataclass
 class DlqListOptions:
-    """How many dead letters to list, 1 to 1,000."""
+    """Options for `queue.dlq_list`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        limit: Maximum number of dead letters, 1 to 1,000 (default 100).
+    """
 
     namespace: str | None = None
     limit: int = 100
@@ -113,7 +142,12 @@ class DlqListOptions:
 
 @dataclass
 class DlqRequeueOptions:
-    """Where the queue is, and after which time the messages are delivered."""
+    """Options for `queue.dlq_requeue`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        delay_ms: Milliseconds until delivery (default 0).
+    """
 
     namespace: str | None = None
     delay_ms: Duration = 0
@@ -121,13 +155,17 @@ class DlqRequeueOptions:
 
 @dataclass
 class QueueConfigureOptions:
-    """Settings of a queue; None leaves one as it is.
+    """Settings for `queue.configure`. None leaves a setting unchanged.
 
-    delivery: leases (the default), or each message at most once.
-    visibility_ms: how long a dequeued message is leased.
-    max_attempts: deliveries before an unacknowledged message becomes a dead letter.
-    retry_ms: the backoff after the first failure in a worker, doubled after each later one, up to
-        `retry_max_ms`. Default 1 s and 5 min; if only one is given, the other gets its default.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        delivery: `LEASE` (at least once, the default) or `CONSUME` (at most once).
+        visibility_ms: Lease duration of a dequeued message in milliseconds (default 30,000).
+        max_attempts: Deliveries before an unacknowledged message becomes a dead letter (default 5).
+        retry_ms: Backoff in milliseconds after a worker's first failure (default 1,000). It doubles
+            with each further failure.
+        retry_max_ms: Maximum backoff in milliseconds (default 300,000). Setting only one of the two
+            resets the other to its default.
     """
 
     namespace: str | None = None
@@ -140,7 +178,14 @@ class QueueConfigureOptions:
 
 @dataclass
 class QueueListOptions:
-    """Which queues to list: names that begin with `prefix`, at most `limit`, from `cursor` on."""
+    """Options for `queue.list`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        prefix: List only names with this prefix.
+        limit: Maximum queues per page, 1 to 1,000 (default 100).
+        cursor: The previous page's cursor. Default: the first page.
+    """
 
     namespace: str | None = None
     prefix: str | bytes = ""
@@ -150,7 +195,13 @@ class QueueListOptions:
 
 @dataclass
 class QueueItem:
-    """One message of a batch; see `EnqueueOptions`."""
+    """One message for `queue.enqueue_batch`, with its own settings.
+
+    Attributes:
+        priority: 0 (default) to 255. Lower numbers are delivered first.
+        delay_ms: Milliseconds until delivery (default 0).
+        dedup_key: Skip the message if one with this key was enqueued in the last five minutes.
+    """
 
     payload: Payload
     priority: int = 0
@@ -160,7 +211,13 @@ class QueueItem:
 
 @dataclass
 class Message:
-    """One message of a queue. `delivery_count` counts this delivery."""
+    """A message from a queue.
+
+    Attributes:
+        seq: The sequence number to pass to `ack`, `nack` or `touch`.
+        enqueued_at_ms: The time of the enqueue, in Unix milliseconds.
+        delivery_count: The number of deliveries, including this one.
+    """
 
     seq: int
     payload: bytes
@@ -171,14 +228,14 @@ class Message:
 
 @dataclass
 class DequeueResult:
-    """Messages; the list may be empty."""
+    """The `messages` from `queue.dequeue`, `queue.peek` or `queue.dlq_list`; possibly none."""
 
     messages: list[Message] = field(default_factory=list[Message])
 
 
 @dataclass
 class QueueInfo:
-    """How many messages of a queue are in which state."""
+    """A queue's counts of ready, delayed, leased and dead messages, and its delivery mode."""
 
     name: str
     ready: int
@@ -190,7 +247,7 @@ class QueueInfo:
 
 @dataclass
 class QueueListResult:
-    """Queues by name. `cursor` continues the listing; None on the last page."""
+    """One page from `queue.list`, sorted by name. `cursor` is None on the last page."""
 
     queues: list[QueueInfo]
     cursor: bytes | None
@@ -203,7 +260,7 @@ class QueueListResult:
 
 @dataclass
 class QueueUsage:
-    """What a queue holds, without its dead letters, and its limits; None stands for no limit.
+    """A queue's size without its dead letters, and its limits. A limit of None means unlimited.
 
     `payload_bytes` is None until the messages from before level 20 are counted.
     """

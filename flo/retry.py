@@ -29,14 +29,17 @@ def _ms(name: str, pause: Duration, *, instead: float) -> float:
 
 @dataclass(frozen=True)
 class RetryPolicy:
-    """How a call is retried after a refusal that did not run it, or after a lost answer.
+    """How the client retries a call that was temporarily rejected, or whose response was lost.
 
-    Calls are tried until their deadline, or at most `max_attempts` times; 1 disables retries. The
-    delays start at about `initial_backoff_ms` and double up to `max_backoff_ms`, each with jitter.
+    Invalid numbers are corrected instead of rejected.
 
-    Invalid numbers are corrected, never refused: fewer than one attempt, or NaN, becomes 1;
-    fractions of an attempt are dropped; a negative or non-finite backoff becomes 0; a maximum
-    that is not finite, or shorter than the initial backoff, becomes as long as that.
+    Attributes:
+        max_attempts: The attempt limit; 1 disables retries. Default: retry until the call times
+            out. Fractions are dropped, and NaN or less than 1 becomes 1.
+        initial_backoff_ms: The first delay in milliseconds (default 10). Delays double, with
+            jitter. A negative or non-finite value becomes 0.
+        max_backoff_ms: The longest delay in milliseconds (default 1,000). If non-finite or below
+            `initial_backoff_ms`, it becomes that value.
 
     Example:
         client = FloClient("localhost:9000", retry=RetryPolicy(max_attempts=1))
@@ -55,7 +58,11 @@ class RetryPolicy:
         object.__setattr__(self, "max_backoff_ms", most)
 
     def pause_s(self, retries: int) -> float:
-        """How long to wait before retry number `retries`, counted from 1."""
+        """Returns the delay before a retry in seconds, with jitter.
+
+        Args:
+            retries: The number of the retry, starting at 1.
+        """
         # They are numbers since the constructor.
         first_ms, most_ms = cast(
             "tuple[float, float]", (self.initial_backoff_ms, self.max_backoff_ms)

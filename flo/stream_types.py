@@ -11,14 +11,16 @@ _U64_MAX = (1 << 64) - 1
 
 @dataclass(frozen=True, slots=True, order=True)
 class StreamID:
-    """The id of a record: the time of its append, and a sequence number within that time.
+    """The id of a stream record, written `ms-sequence`.
 
-    Ids of a stream always increase, over all its partitions. They compare in that order, and are
-    written `ms-sequence`.
+    Ids increase across all partitions of a stream, and compare in that order.
 
-    The id of a record that a group has delivered also knows the delivery: `token` makes no
-    difference to comparisons, but acks, nacks and touches change nothing if another consumer has
-    got the record since. 0 is no particular delivery.
+    Attributes:
+        timestamp_ms: The time of the append, in Unix milliseconds.
+        sequence: Orders records with the same timestamp.
+        token: Identifies a group's delivery, so that an ack, nack or touch does nothing once
+            another consumer has received the record. 0 means no particular delivery. Comparisons
+            ignore it.
     """
 
     timestamp_ms: int = 0
@@ -32,21 +34,32 @@ class StreamID:
         return StreamID(self.timestamp_ms, self.sequence + 1)
 
     def to_bytes(self) -> bytes:
-        """Encodes it to 16 bytes that sort like the ids."""
+        """Encodes the id as 16 bytes that sort in id order."""
         return self.timestamp_ms.to_bytes(8, "big") + self.sequence.to_bytes(8, "big")
 
     @classmethod
     def from_bytes(cls, data: bytes) -> "StreamID":
-        """Decodes the result of `to_bytes`. Raises ValueError."""
+        """Decodes an id.
+
+        Args:
+            data: The result of `to_bytes`.
+
+        Raises:
+            ValueError: `data` is not 16 bytes long.
+        """
         if len(data) != 16:
             raise ValueError(f"a stream id has 16 bytes, not {len(data)}")
         return cls(int.from_bytes(data[:8], "big"), int.from_bytes(data[8:], "big"))
 
     @classmethod
     def parse(cls, text: str) -> "StreamID":
-        """The id that is written `text`; without `-sequence` the first of its time.
+        """Parses an id such as "1700000000000-0".
 
-        Raises ValueError.
+        Args:
+            text: `ms-sequence`, or `ms` alone for sequence 0.
+
+        Raises:
+            ValueError: `text` has another form.
 
         Example:
             from flo import StreamID
@@ -78,10 +91,12 @@ class StorageTier(IntEnum):
 
 @dataclass
 class StreamRecord:
-    """A record of a stream. `headers` is None when it has none.
+    """A record read from a stream.
 
-    When a group delivers it, records of the same `lane` are to be handled one after the other; None
-    is at any time.
+    Attributes:
+        headers: The record's headers, or None if it has none.
+        lane: The ordering group of a record that a consumer group delivered. Handle records with
+            the same lane one after another. None means any order.
     """
 
     id: StreamID = FIRST_ID
@@ -95,7 +110,7 @@ class StreamRecord:
 
 @dataclass
 class StreamItem:
-    """One record of a batch."""
+    """One record for `stream.append_batch`, with its own headers."""
 
     payload: Payload
     headers: dict[str, str] | None = None
@@ -103,14 +118,14 @@ class StreamItem:
 
 @dataclass
 class StreamAppendResult:
-    """The id of a record; for a batch, that of the first one, and the others follow in sequence."""
+    """The result of `stream.append`: the `id` of the new record."""
 
     id: StreamID = FIRST_ID
 
 
 @dataclass
 class StreamReadResult:
-    """Records by id; the list may be empty."""
+    """The `records` from `stream.read` or `stream.group_read`, in id order; possibly none."""
 
     records: list[StreamRecord] = field(default_factory=list[StreamRecord])
 
@@ -126,7 +141,12 @@ class PendingEntry:
 
 @dataclass
 class StreamClaimResult:
-    """Claimed records. Continue from `next_cursor`; when `done`, it is after all ids."""
+    """One page of records from `stream.group_claim` or `stream.group_dlq_list`.
+
+    Attributes:
+        next_cursor: The `start_id` of the next page. On the last page it sorts after all ids.
+        done: Whether this is the last page.
+    """
 
     records: list[StreamRecord] = field(default_factory=list[StreamRecord])
     next_cursor: StreamID = FIRST_ID
@@ -135,7 +155,7 @@ class StreamClaimResult:
 
 @dataclass
 class StreamInfo:
-    """The size of a stream. Ids are 0-0 if it is empty."""
+    """A stream's size and id range, from `stream.info`. The ids are 0-0 if it is empty."""
 
     count: int
     bytes_size: int
@@ -146,7 +166,12 @@ class StreamInfo:
 
 @dataclass
 class StreamTrimResult:
-    """Number of removed records, and the sequence of the first remaining one, or 0."""
+    """The result of `stream.trim`.
+
+    Attributes:
+        removed: The number of records deleted.
+        first_seq: The sequence number of the first remaining record, or 0.
+    """
 
     removed: int
     first_seq: int
@@ -154,7 +179,7 @@ class StreamTrimResult:
 
 @dataclass
 class StreamSummary:
-    """A stream in a list."""
+    """A stream's name, size and last id, from `stream.list`."""
 
     name: str
     count: int
@@ -165,7 +190,7 @@ class StreamSummary:
 
 @dataclass
 class StreamListResult:
-    """Streams by name. `cursor` continues the listing; None on the last page."""
+    """One page from `stream.list`, sorted by name. `cursor` is None on the last page."""
 
     streams: list[StreamSummary]
     cursor: bytes | None
@@ -187,10 +212,14 @@ class GroupMember:
 
 @dataclass
 class GroupInfo:
-    """The position of a group: the last delivered record, and the number of records after it.
+    """The state and settings of a consumer group, from `stream.group_info`.
 
-    `dead` is the number of its dead letters. `has_more` says that the group has further consumers,
-    which are not listed.
+    Attributes:
+        cursor: The id of the last delivered record.
+        pending: The number of delivered but unacknowledged records.
+        lag: The number of records after `cursor`.
+        dead: The number of dead letters.
+        has_more: Whether the group has more consumers than `consumers` lists.
     """
 
     mode: GroupMode
@@ -208,9 +237,12 @@ class GroupInfo:
 
 @dataclass
 class GroupSummary:
-    """A group in the list of `groups`. `dead` are its dead letters.
+    """A consumer group's name, mode and counts, from `stream.groups`.
 
-    kept: its stream was deleted; only the settings are left, for a new stream of the same name.
+    Attributes:
+        dead: The number of dead letters.
+        kept: Whether its stream was deleted. Only the settings remain, for a new stream of that
+            name.
     """
 
     name: str
@@ -224,9 +256,14 @@ class GroupSummary:
 
 @dataclass
 class StreamAppendOptions:
-    """How records are appended.
+    """Options for `stream.append` and `stream.append_batch`.
 
-    partition: which one; else the one that `partition_key` hashes to, else the first.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        headers: Text headers to store with the record.
+        partition: The stream partition to append to. Default: chosen by `partition_key`, or else
+            the first.
+        partition_key: A key whose hash selects the partition.
     """
 
     namespace: str | None = None
@@ -237,12 +274,17 @@ class StreamAppendOptions:
 
 @dataclass
 class StreamReadOptions:
-    """What to read: records from `start` to `end`, both included, by default all.
+    """Options for `stream.read` and `stream.follow`.
 
-    tail: only records that are appended after the request; the start does not count then.
-    partition: of one partition; None is all of them, merged.
-    count: 1 to 1,000; None is 100.
-    block_ms: how long to wait for a first record, at most 300,000.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        start: The first id, inclusive. Default: the oldest record.
+        end: The last id, inclusive. Default: no limit.
+        tail: Read only records appended after the request, and ignore `start`.
+        partition: Read only this partition. Default: all, merged.
+        count: Maximum records per request, 1 to 1,000 (default 100).
+        block_ms: Milliseconds to wait for the first record, up to 300,000. By default a read does
+            not wait.
     """
 
     namespace: str | None = None
@@ -256,10 +298,15 @@ class StreamReadOptions:
 
 @dataclass
 class StreamTrimOptions:
-    """Which records to remove. Give at least one limit; all that are given apply.
+    """Options for `stream.trim`. Set at least one limit; all that are set apply.
 
-    before: up to and including this id. max_len: all but the newest `max_len`. max_age_seconds:
-    older ones. max_bytes: all but the newest with this many bytes of payload. dry_run: only count.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        before: Delete records up to and including this id.
+        max_len: Keep only this many of the newest records.
+        max_age_seconds: Delete records older than this many seconds.
+        dry_run: Count the records without deleting them.
+        max_bytes: Keep only the newest records, up to this many payload bytes.
     """
 
     namespace: str | None = None
@@ -272,9 +319,14 @@ class StreamTrimOptions:
 
 @dataclass
 class StreamCreateOptions:
-    """Settings of a new stream: its partitions, which never change, and its limits.
+    """Options for `stream.create`. Without limits, a stream retains all records.
 
-    Without limits it keeps everything; see `StreamTrimOptions`.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        partitions: The number of partitions, 1 (default) to 1,024. It cannot be changed later.
+        max_len: Keep only this many of the newest records.
+        max_age_seconds: Delete records older than this many seconds.
+        max_bytes: Keep only the newest records, up to this many payload bytes.
     """
 
     namespace: str | None = None
@@ -286,7 +338,14 @@ class StreamCreateOptions:
 
 @dataclass
 class StreamAlterOptions:
-    """The limits of a stream from now on. None leaves a limit as it is, 0 removes it."""
+    """Retention limits for `stream.alter`. None keeps a limit, and 0 removes it.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        max_len: Keep only this many of the newest records.
+        max_age_seconds: Delete records older than this many seconds.
+        max_bytes: Keep only the newest records, up to this many payload bytes.
+    """
 
     namespace: str | None = None
     max_len: int | None = None
@@ -296,14 +355,25 @@ class StreamAlterOptions:
 
 @dataclass
 class StreamInfoOptions:
-    """Where the stream is."""
+    """Options for `stream.info`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+    """
 
     namespace: str | None = None
 
 
 @dataclass
 class StreamListOptions:
-    """Which streams to list: names that begin with `prefix`, at most `limit`, from `cursor` on."""
+    """Options for `stream.list`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        prefix: List only names with this prefix.
+        limit: Maximum streams per page, 1 to 1,000 (default 100).
+        cursor: The previous page's cursor. Default: the first page.
+    """
 
     namespace: str | None = None
     prefix: str | bytes = ""
@@ -313,16 +383,22 @@ class StreamListOptions:
 
 @dataclass
 class StreamGroupCreateOptions:
-    """Settings of a new group. It starts at `start`, at the end with `tail`, or else at the first
-    record.
+    """Options for `stream.group_create`.
 
-    mode: SHARED delivers to any consumer, EXCLUSIVE all records to one, KEY_SHARED the records of
-        a partition key to one.
-    ack_timeout_ms: unacknowledged records are delivered again after it; 0: never. Default 330 s.
-    max_deliver: deliveries before a record is moved to `<stream>.dlq`; 0: never moved. Default 10.
-    max_standbys: limit of standby consumers in an exclusive group; further ones are refused.
-    retry_ms: the backoff after the first failure in a worker, doubled after each later one, up to
-        `retry_max_ms`. Default 1 s and 5 min.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        mode: `SHARED` (default) delivers to any consumer, `EXCLUSIVE` all records to one, and
+            `KEY_SHARED` the records of each partition key to one.
+        start: The id at which the group starts. Default: the first record.
+        tail: Start at the end of the stream.
+        ack_timeout_ms: Milliseconds until an unacknowledged record is redelivered (default
+            330,000); 0 means never.
+        max_deliver: Deliveries before a record goes to `<stream>.dlq` (default 10); 0 means no
+            limit.
+        max_standbys: Maximum standby consumers in an exclusive group. Further ones are rejected.
+        retry_ms: Backoff in milliseconds after a worker's first failure (default 1,000). It doubles
+            with each further failure.
+        retry_max_ms: Maximum backoff in milliseconds (default 300,000).
     """
 
     namespace: str | None = None
@@ -338,8 +414,22 @@ class StreamGroupCreateOptions:
 
 @dataclass
 class StreamGroupConfigureOptions:
-    """New settings of a group; see `StreamGroupCreateOptions`. None leaves one as it is, but if one
-    of `retry_ms` and `retry_max_ms` is given, the other one gets its default."""
+    """Settings for `stream.group_configure`.
+
+    None leaves a setting unchanged, but setting only one of `retry_ms` and `retry_max_ms` resets
+    the other to its default.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        ack_timeout_ms: Milliseconds until an unacknowledged record is redelivered (default
+            330,000); 0 means never.
+        max_deliver: Deliveries before a record goes to `<stream>.dlq` (default 10); 0 means no
+            limit.
+        max_standbys: Maximum standby consumers in an exclusive group. Further ones are rejected.
+        retry_ms: Backoff in milliseconds after a worker's first failure (default 1,000). It doubles
+            with each further failure.
+        retry_max_ms: Maximum backoff in milliseconds (default 300,000).
+    """
 
     namespace: str | None = None
     ack_timeout_ms: Duration | None = None
@@ -351,14 +441,25 @@ class StreamGroupConfigureOptions:
 
 @dataclass
 class StreamGroupJoinOptions:
-    """Where the stream is."""
+    """Options for `stream.group_join` and `stream.group_leave`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+    """
 
     namespace: str | None = None
 
 
 @dataclass
 class StreamGroupReadOptions:
-    """How many records to take, 1 to 1,000 (None: 100), and how long to wait for a first one."""
+    """Options for `stream.group_read`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        count: Maximum records per request, 1 to 1,000 (default 100).
+        block_ms: Milliseconds to wait for the first record, up to 300,000. By default a read does
+            not wait.
+    """
 
     namespace: str | None = None
     count: int | None = None
@@ -367,7 +468,12 @@ class StreamGroupReadOptions:
 
 @dataclass
 class StreamGroupAckOptions:
-    """The consumer is optional: records are acknowledged by id alone."""
+    """Options for `stream.group_ack`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        consumer: The consumer's name. Optional, since records are acknowledged by id alone.
+    """
 
     namespace: str | None = None
     consumer: str = ""
@@ -375,7 +481,13 @@ class StreamGroupAckOptions:
 
 @dataclass
 class StreamGroupNackOptions:
-    """The consumer that returns records, and the delay before they are delivered again."""
+    """Options for `stream.group_nack`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        consumer: The name of the consumer that holds the records.
+        delay_ms: Milliseconds until redelivery (default 0).
+    """
 
     namespace: str | None = None
     consumer: str = ""
@@ -384,7 +496,13 @@ class StreamGroupNackOptions:
 
 @dataclass
 class StreamGroupTouchOptions:
-    """The new ack timeout of the records, from now; None is the group's setting."""
+    """Options for `stream.group_touch`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        consumer: The name of the consumer that holds the records.
+        extend_ms: The new ack timeout in milliseconds from now. Default: the group's setting.
+    """
 
     namespace: str | None = None
     consumer: str = ""

@@ -135,8 +135,7 @@ MAX_BLOCK_MS = WAIT_MS_MAX
 
 
 class StatusCode(IntEnum):
-    """The status byte of an answer. A number without a name here becomes UNKNOWN_ and the
-    number."""
+    """The status byte of a response. An unlisted number n is named `UNKNOWN_n`."""
 
     OK = 0
     ERROR_GENERIC = 1
@@ -166,7 +165,7 @@ class StatusCode(IntEnum):
         return type(self), (int(self),)
 
     def message(self) -> str:
-        """Describes the status, for answers without a message."""
+        """Returns a description of the status, for responses without a message."""
         return _STATUS_MESSAGES.get(self, f"Unknown status {int(self)}")
 
 
@@ -204,10 +203,15 @@ class Condition(IntEnum):
 
 @dataclass
 class GetOptions:
-    """`wait_ms` (at most 300000) waits for what `wait_for` names; 0 does not wait.
+    """Options for `kv.get` and `kv.counter`.
 
-    With `stale`, any replica answers from its applied state. This is cheaper and needs no leader,
-    but the answer may be arbitrarily old.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        wait_ms: Maximum wait in milliseconds, up to 300,000. Default 0: no wait.
+        wait_for: Wait until the key exists (default), or until it changes.
+        routing_key: Accepted for compatibility, and ignored.
+        stale: Let any replica respond. This is cheaper and needs no leader, but the result may be
+            arbitrarily old.
     """
 
     namespace: str | None = None
@@ -219,7 +223,15 @@ class GetOptions:
 
 @dataclass
 class PutOptions:
-    """No `ttl_ms` (None or 0) clears a TTL; `cas_version` 0 means that the key must not exist."""
+    """Options for `kv.put`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        ttl_ms: Time to live in milliseconds. None (default) or 0 removes any expiry.
+        condition: Write always (default), or only if the key is absent or present.
+        cas_version: Write only if the key has this version; 0 means that it must not exist.
+        routing_key: Accepted for compatibility, and ignored.
+    """
 
     namespace: str | None = None
     ttl_ms: Duration | None = None
@@ -230,7 +242,13 @@ class PutOptions:
 
 @dataclass
 class DeleteOptions:
-    """With `cas_version` the key is deleted only at this version."""
+    """Options for `kv.delete`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        cas_version: Delete only if the key has this version.
+        routing_key: Accepted for compatibility, and ignored.
+    """
 
     namespace: str | None = None
     cas_version: int | None = None
@@ -239,10 +257,14 @@ class DeleteOptions:
 
 @dataclass
 class ScanOptions:
-    """`cursor` is the previous page's; `limit` (1 to 1024) is the maximum number of names on a
-    page.
+    """Options for `kv.scan`.
 
-    `stale` as in `GetOptions`.
+    Attributes:
+        namespace: Overrides the client's namespace.
+        cursor: The previous page's cursor. Default: the first page.
+        limit: Maximum names per page, 1 to 1,024 (default 1,024).
+        stale: Let any replica respond. This is cheaper and needs no leader, but the result may be
+            arbitrarily old.
     """
 
     namespace: str | None = None
@@ -253,7 +275,13 @@ class ScanOptions:
 
 @dataclass
 class KVIncrOptions:
-    """`delta` is added to the counter; it may be negative."""
+    """Options for `kv.incr`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        delta: The amount to add (default 1, may be negative).
+        routing_key: Accepted for compatibility, and ignored.
+    """
 
     namespace: str | None = None
     delta: int = 1
@@ -262,7 +290,13 @@ class KVIncrOptions:
 
 @dataclass
 class KVExpireOptions:
-    """With `cas_version` the TTL changes only while the key has this version."""
+    """Options for `kv.expire`, `kv.touch` and `kv.persist`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        cas_version: Change the time to live only if the key has this version.
+        routing_key: Accepted for compatibility, and ignored.
+    """
 
     namespace: str | None = None
     cas_version: int | None = None
@@ -271,7 +305,14 @@ class KVExpireOptions:
 
 @dataclass
 class KVExistsOptions:
-    """`stale` as in `GetOptions`."""
+    """Options for `kv.exists`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        routing_key: Accepted for compatibility, and ignored.
+        stale: Let any replica respond. This is cheaper and needs no leader, but the result may be
+            arbitrarily old.
+    """
 
     namespace: str | None = None
     routing_key: str | None = None
@@ -280,7 +321,14 @@ class KVExistsOptions:
 
 @dataclass
 class KVMGetOptions:
-    """`stale` as in `GetOptions`."""
+    """Options for `kv.mget`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        routing_key: Accepted for compatibility, and ignored.
+        stale: Let any replica respond. This is cheaper and needs no leader, but the result may be
+            arbitrarily old.
+    """
 
     namespace: str | None = None
     routing_key: str | None = None
@@ -289,7 +337,13 @@ class KVMGetOptions:
 
 @dataclass
 class HistoryOptions:
-    """`limit` (1 to 65) is the maximum number of versions."""
+    """Options for `kv.history`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        limit: Maximum number of versions, 1 to 65 (default 10).
+        routing_key: Accepted for compatibility, and ignored.
+    """
 
     namespace: str | None = None
     limit: int = 10
@@ -298,7 +352,12 @@ class HistoryOptions:
 
 @dataclass
 class KVJsonOptions:
-    """Options of the operations on JSON documents."""
+    """Options for `kv.json_get`, `kv.json_set` and `kv.json_del`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        routing_key: Accepted for compatibility, and ignored.
+    """
 
     namespace: str | None = None
     routing_key: str | None = None
@@ -306,7 +365,7 @@ class KVJsonOptions:
 
 @dataclass
 class GetResult(MayCount):
-    """A value and the version of its key; `counter` is the number if it is one."""
+    """A key's `value` and `version`. If `incr` wrote the value, `counter` is its integer."""
 
     value: bytes
     version: int
@@ -314,10 +373,13 @@ class GetResult(MayCount):
 
 @dataclass
 class GetJsonResult(Generic[T]):
-    """A part of a JSON document, parsed, and the version of the whole.
+    """The result of `kv.json_get`.
 
-    `text` is the part as it is stored: parsing rounds numbers, and of fields with the same name it
-    keeps the last.
+    Attributes:
+        value: The selected part of the document, parsed. Parsing rounds numbers, and keeps only the
+            last of duplicate fields.
+        version: The key's version.
+        text: The selected part exactly as stored.
     """
 
     value: T
@@ -327,8 +389,11 @@ class GetJsonResult(Generic[T]):
 
 @dataclass
 class VersionEntry(MayCount):
-    """One version of a key; `at_ms` is when it was written, in unix milliseconds. `counter` is the
-    number if the value is one."""
+    """One version of a key, from `kv.history`.
+
+    `at_ms` is the time of the write in Unix milliseconds. If `incr` wrote the value, `counter` is
+    its integer.
+    """
 
     version: int
     at_ms: int
@@ -337,7 +402,7 @@ class VersionEntry(MayCount):
 
 @dataclass
 class PutResult:
-    """The new version; pass it as `cas_version` to overwrite only this one."""
+    """The key's `version` after a write. Pass it as `cas_version` for a compare-and-swap."""
 
     version: int
 
@@ -352,8 +417,11 @@ class IncrResult:
 
 @dataclass
 class MGetEntry(MayCount):
-    """One key of an mget. A missing one has an empty value and version 0. `counter` is the number
-    if the value is one."""
+    """The result of `kv.mget` for one key.
+
+    A missing key has `found` False, an empty value and version 0. If `incr` wrote the value,
+    `counter` is its integer.
+    """
 
     key: str
     value: bytes
@@ -363,7 +431,7 @@ class MGetEntry(MayCount):
 
 @dataclass
 class ScanResult:
-    """The names of one page. `cursor` is None on the last page."""
+    """One page of key names from `kv.scan`. `cursor` is None on the last page."""
 
     names: list[str]
     cursor: bytes | None
@@ -376,7 +444,7 @@ class ScanResult:
 
 @dataclass
 class KVBeginResult:
-    """An open transaction: its number, and a hash of the routing key it was begun with."""
+    """The id of a new transaction, and a hash of its routing key."""
 
     txn_id: int
     pinned_hash: int
@@ -384,7 +452,12 @@ class KVBeginResult:
 
 @dataclass
 class KVCommitResult:
-    """A commit: the version of all keys that it wrote, and the number of its operations."""
+    """The result of `Transaction.commit`.
+
+    Attributes:
+        commit_index: The new version of every key that the transaction wrote.
+        op_count: The number of operations committed.
+    """
 
     commit_index: int
     op_count: int

@@ -1,9 +1,9 @@
 """Workers, which handle the messages of a queue or the records of streams as they arrive.
 
-Any number of workers share a queue, or the records of a stream as consumers of one group. What a
-handler has done is acknowledged; what it fails to do is delivered again, after a growing pause, and
-in the end becomes a dead letter. If a worker dies, others get its work when its leases end, within
-30 seconds: everything is handled at least once.
+Any number of workers can share a queue or a consumer group. A handled message is acknowledged. A
+failed one is redelivered with backoff, and eventually becomes a dead letter. If a worker dies, its
+messages are redelivered when their leases expire, within 30 seconds, so each is handled at least
+once.
 """
 
 import secrets
@@ -69,11 +69,11 @@ class Worker(BaseWorker):
 
 
 class StreamWorker(Worker):
-    """A worker on streams, from `client.new_stream_worker`. It uses the client's connections.
+    """A worker that handles stream records, from `client.new_stream_worker`.
 
-    `run` is for a process that does nothing else. `start` runs until `stop` is called, by the
-    handler or another task. As a context manager, it calls `close` at the end of the block, which
-    stops it and waits for its end.
+    It shares the client's connections. Use `run` in a dedicated worker process. `start` runs until
+    a handler or another task calls `stop`. As a context manager it calls `close` on exit, which
+    stops the worker and waits for it.
 
     Example:
         async def handle(ctx: StreamContext) -> None:
@@ -104,7 +104,11 @@ class StreamWorker(Worker):
         claim_min_idle_ms: Duration = 0,
         return_on_disconnect: bool = False,
     ) -> None:
-        """See `FloClient.new_stream_worker`. Raises ValidationError."""
+        """Creates a worker on `parent_client`, with the arguments of `FloClient.new_stream_worker`.
+
+        Raises:
+            ValidationError: An argument is invalid.
+        """
         worker_id = worker_id or f"{socket.gethostname()}-{secrets.token_hex(4)}"
         self.config: StreamWorkerOptions = StreamWorkerOptions(
             stream,
@@ -138,11 +142,11 @@ class StreamWorker(Worker):
 
 
 class QueueWorker(Worker):
-    """A worker on a queue, from `client.new_queue_worker`. It uses the client's connections.
+    """A worker that handles a queue's messages, from `client.new_queue_worker`.
 
-    `run` is for a process that does nothing else. `start` runs until `stop` is called, by the
-    handler or another task. As a context manager, it calls `close` at the end of the block, which
-    stops it and waits for its end.
+    It shares the client's connections. Use `run` in a dedicated worker process. `start` runs until
+    a handler or another task calls `stop`. As a context manager it calls `close` on exit, which
+    stops the worker and waits for it.
 
     Example:
         async def handle(ctx: QueueContext) -> None:
@@ -167,7 +171,11 @@ class QueueWorker(Worker):
         message_timeout: Duration = 300.0,
         return_on_disconnect: bool = False,
     ) -> None:
-        """See `FloClient.new_queue_worker`. Raises ValidationError."""
+        """Creates a worker on `parent_client`, with the arguments of `FloClient.new_queue_worker`.
+
+        Raises:
+            ValidationError: An argument is invalid.
+        """
         self.config: QueueWorkerOptions = QueueWorkerOptions(
             queue, concurrency, batch_size, block_ms, message_timeout, return_on_disconnect
         )

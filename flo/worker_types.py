@@ -20,7 +20,7 @@ _T = TypeVar("_T")
 
 @dataclass
 class StreamWorkerOptions:
-    """How a worker works; see `FloClient.new_stream_worker`."""
+    """The settings of a `StreamWorker`. `FloClient.new_stream_worker` describes each field."""
 
     stream: str
     group: str = ""
@@ -33,7 +33,7 @@ class StreamWorkerOptions:
     redeliver_pending_on_reconnect: bool = True
     claim_min_idle_ms: Duration = 0
     streams: tuple[str, ...] = ()
-    """All of them, `stream` first."""
+    """All streams that the worker reads, starting with `stream`."""
     return_on_disconnect: bool = False
 
     def __post_init__(self) -> None:
@@ -73,7 +73,7 @@ def message_timeout_s(message_timeout: Duration) -> float:
 
 @dataclass
 class QueueWorkerOptions:
-    """How a worker works; see `FloClient.new_queue_worker`."""
+    """The settings of a `QueueWorker`. `FloClient.new_queue_worker` describes each field."""
 
     queue: str
     concurrency: int = 10
@@ -98,39 +98,51 @@ class Grip(Protocol):
 
 
 class DeliveryContext:
-    """A message or record in the hands of a worker's handler.
+    """A queue message or stream record, as passed to a worker's handler.
 
-    When the handler returns, it is acknowledged. When the handler raises, it is delivered again
-    after a pause, which doubles with each failure; after `NonRetryableError` it is a dead letter.
-    Its lease is renewed meanwhile. If another consumer gets it all the same, after an outage, the
-    handler is cancelled.
+    The message is acknowledged when the handler returns. If the handler raises, it is redelivered
+    after a backoff that doubles with each failure; `NonRetryableError` makes it a dead letter. The
+    worker renews the lease, and cancels the handler if another consumer receives the message after
+    an outage.
 
-    A context that a program makes itself, as for a test, belongs to no delivery: `ack`, `nack` and
-    `touch` do nothing.
+    In a context that you construct yourself, as in a test, `ack`, `nack` and `touch` do nothing.
     """
 
     _grip: Grip | None = None
 
     @property
     def payload(self) -> bytes:
-        """Its payload."""
+        """The payload of the message or record."""
         raise NotImplementedError
 
     def text(self) -> str:
-        """The payload as text in UTF-8. Raises ValueError."""
+        """Returns the payload decoded as UTF-8.
+
+        Raises:
+            ValueError: The payload is not valid UTF-8.
+        """
         return self.payload.decode()
 
     def json(self) -> object:
-        """The payload, parsed as JSON. Raises ValueError."""
+        """Returns the payload parsed as JSON.
+
+        Raises:
+            ValueError: The payload is empty or not valid JSON.
+        """
         if not self.payload:
             raise ValueError("the payload is empty")
         parsed: object = json.loads(self.payload)
         return parsed
 
     def into(self, cls: Callable[..., _T]) -> _T:
-        """The payload as an object: the fields of a JSON object are the arguments of `cls`.
+        """Parses the payload as JSON, and builds an object from it.
 
-        Any other JSON value is its only argument. Raises ValueError, and what `cls` does.
+        Args:
+            cls: A class or factory. It receives a JSON object's fields as keyword arguments, or any
+                other value as its only argument. Its exceptions propagate.
+
+        Raises:
+            ValueError: The payload is empty or not valid JSON.
         """
         value = self.json()
         if isinstance(value, dict):
@@ -138,20 +150,31 @@ class DeliveryContext:
         return cls(value)
 
     async def ack(self) -> None:
-        """Acknowledges it now, before the handler returns; an error after that changes nothing.
+        """Acknowledges the message now. A later exception in the handler does not undo this.
 
-        Raises LeaseLostError if another consumer has got it since.
+        Raises:
+            LeaseLostError: Another consumer has since received the message.
         """
         await self._settle(Outcome.DONE)
 
     async def nack(self, delay_ms: Duration = 0) -> None:
-        """Gives it back now, to be delivered again after `delay_ms`. Raises LeaseLostError."""
+        """Releases the message now, for redelivery.
+
+        Args:
+            delay_ms: Milliseconds until redelivery (default 0).
+
+        Raises:
+            LeaseLostError: Another consumer has since received the message.
+        """
         await self._settle(Outcome.BACK, ms_within("delay_ms", delay_ms, 0, LEASE_MS_MAX) or None)
 
     async def touch(self) -> None:
-        """Renews the lease, and so finds out whether it still holds. Raises LeaseLostError.
+        """Renews the message's lease, to confirm that this handler still holds it.
 
-        The worker renews it anyway: call this before a step that must not be done twice.
+        The worker renews leases automatically. Call this before a step that must not run twice.
+
+        Raises:
+            LeaseLostError: Another consumer has since received the message.
         """
         await self._settle(Outcome.HELD)
 
@@ -162,7 +185,9 @@ class DeliveryContext:
 
 @dataclass
 class StreamContext(DeliveryContext):
-    """A record in the hands of a worker's handler; see `DeliveryContext`."""
+    """A stream record as passed to a worker's handler. Returning acknowledges it, and raising
+    causes a retry; see `DeliveryContext`.
+    """
 
     record: StreamRecord
     namespace: str
@@ -177,7 +202,7 @@ class StreamContext(DeliveryContext):
 
     @property
     def stream_id(self) -> StreamID:
-        """The record's id."""
+        """Alias of `id`: the record's id."""
         return self.record.id
 
     @property
@@ -187,27 +212,29 @@ class StreamContext(DeliveryContext):
 
     @property
     def headers(self) -> dict[str, str]:
-        """The record's headers, none when it has none."""
+        """The record's headers, or an empty dict."""
         return self.record.headers or {}
 
     @property
     def delivery_count(self) -> int:
-        """How often the record was delivered, at least 1.
+        """The number of deliveries of this record, starting at 1.
 
-        Deliveries that went back before a handler began count here, though not towards the limit
-        of the group.
+        Includes deliveries that were released before a handler started, although those do not count
+        towards the group's `max_deliver`.
         """
         return max(1, self.record.id.token)
 
     @property
     def attempt(self) -> int:
-        """The same."""
+        """Alias of `delivery_count`: the number of deliveries, starting at 1."""
         return self.delivery_count
 
 
 @dataclass
 class QueueContext(DeliveryContext):
-    """A message in the hands of a worker's handler; see `DeliveryContext`."""
+    """A queue message as passed to a worker's handler. Returning acknowledges it, and raising
+    causes a retry; see `DeliveryContext`.
+    """
 
     message: Message
     namespace: str
@@ -225,22 +252,22 @@ class QueueContext(DeliveryContext):
 
     @property
     def headers(self) -> dict[str, str]:
-        """Always empty: messages of queues have none."""
+        """An empty dict, since queue messages have no headers."""
         return {}
 
     @property
     def delivery_count(self) -> int:
-        """How often the message was delivered, at least 1."""
+        """The number of deliveries of this message, starting at 1."""
         return max(1, self.message.delivery_count)
 
     @property
     def attempt(self) -> int:
-        """The same."""
+        """Alias of `delivery_count`: the number of deliveries, starting at 1."""
         return self.delivery_count
 
 
 StreamRecordHandler: TypeAlias = Callable[[StreamContext], Awaitable[None]]
-"""Handles one record: it is done when this returns, and delivered again when this raises."""
+"""An async handler of one record. Returning acknowledges it, and raising causes a redelivery."""
 
 QueueMessageHandler: TypeAlias = Callable[[QueueContext], Awaitable[None]]
-"""Handles one message: it is done when this returns, and delivered again when this raises."""
+"""An async handler of one message. Returning acknowledges it, and raising causes a redelivery."""

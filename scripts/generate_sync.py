@@ -103,42 +103,49 @@ Example:
     with FloClient("localhost:9000,localhost:9001") as client:
         client.kv.put("greeting", b"hello")
 """,
-    "FloClient.lock": """A lock that one holder at a time has, in the whole cluster.
+    "FloClient.lock": """Creates a cluster-wide exclusive lock, for use as a context manager.
 
-The block begins when the lock is taken, and it is renewed meanwhile. If that fails, `check`
-raises LockLostError, and so does the end of the block. docs/data/key-value.md#locks says
-what that promises.
+Entering the block acquires the lock, which is then renewed automatically. If renewal fails,
+`check` and the end of the block raise LockLostError. See docs/data/key-value.md#locks for
+the guarantees.
 
-ttl: after what time the lock is free when its holder has died: seconds, or text as "30s";
-    0.1 s to a day.
-wait: how long to wait for the lock before LockNotAcquiredError; 0: not at all, None: for
-    ever.
-owner: what others are told of the holder; by default its host and process.
+Args:
+    name: The lock's name.
+    ttl: Time until a dead holder's lock expires: seconds (default 30), or text such as
+        "30s"; 0.1 s to a day.
+    wait: Seconds to wait for the lock before LockNotAcquiredError; 0 does not wait.
+        Default: no limit.
+    owner: The holder's name, shown to others. Default: host name and process id.
 
-Raises ValidationError.
+Raises:
+    ValidationError: `ttl` or `wait` is invalid.
 
 Example:
     with client.lock("report", ttl="30s", wait="10s") as lock:
         lock.check()  # before each step that needs the lock
         client.kv.put("report:by", str(lock.token).encode())
 """,
-    "Lock.acquire": """Takes the lock; returns False if it was not free within `wait`.
+    "Lock.acquire": """Acquires the lock, and renews it until `release`.
 
-It is then renewed until `release`, which is also needed when it was lost. Rather use
-`with`, which releases it in any case. Ask `check` before each step that needs the lock.
+Call `release` even if the lock was lost, and `check` before each step that needs the lock.
+Prefer `with`, which always releases the lock.
 
-Raises FloError when the cluster could not be reached in that time. The lock may then be
-taken for its time to live.
+Returns:
+    True, or False if the lock did not become free within its `wait` time.
+
+Raises:
+    FloError: The cluster was unreachable in that time. The lock may have been acquired, and
+        then stays held until its time to live ends.
 
 Example:
     lock = client.lock("report", wait=0)
     if lock.acquire():
         lock.release()
 """,
-    "FloClient.close": """Ends all connections, and the client's thread. May be called twice.
+    "FloClient.close": """Closes all connections, and stops the client's thread.
 
-Running calls in other threads end with NotConnectedError. In a forked process, it leaves
-the connections to the parent.
+Calling it again does nothing. Calls in progress in other threads raise NotConnectedError.
+In a forked process, the parent's connections stay open.
 
 Example:
     client = FloClient("localhost:9000")

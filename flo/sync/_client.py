@@ -77,22 +77,29 @@ class FloClient:
     ) -> None:
         """Creates a client; `connect` opens the connections.
 
-        endpoint: `host:port`, several with commas between; `flo://` may stand before, or `flos://`
-            for TLS.
-        key: the API key, as `flo key create` has printed it.
-        tls: True trusts the system's authorities; an `ssl.SSLContext` can name others.
-        namespace: where the keys are, unless an operation's options say otherwise.
-        timeout_ms: how long a call may take with all its tries, unless it says otherwise; the time
-            it is told to wait comes on top. At most a day: more counts as a day.
-        debug: shows what the client logs about connections and retries.
-        retry: how often calls are tried again, and with which backoff.
-        in_flight_max: calls in flight at once; further ones wait, first come first served.
-        connector: opens the connections, instead of TCP.
-        observer: is called with an event for each call, retry and connection.
-        tracing: whether calls make OpenTelemetry spans; None: if the program has set it up.
-        cluster_identity: only nodes that tell this identity are used; None: that of most endpoints.
+        Args:
+            endpoint: One or more `host:port`, separated by commas. The prefix `flo://` is optional,
+                and `flos://` selects TLS.
+            key: The API key that `flo key create` printed.
+            tls: True uses TLS with the system's certificate authorities. Pass an `ssl.SSLContext`
+                to trust others.
+            namespace: The default namespace of all operations.
+            timeout_ms: Default time limit of a call, including retries: milliseconds (default
+                5,000), a `timedelta`, or text such as "2s". Capped at a day. A call's `wait_ms` or
+                `block_ms` is added to it.
+            debug: Print the client's log of connections and retries.
+            retry: The attempt limit and backoff. Default: retry until the call times out.
+            in_flight_max: Maximum concurrent calls (default 10,000). Further calls wait in order.
+            connector: A custom transport that replaces TCP.
+            observer: A callback that receives an event for each call, retry and connection.
+            tracing: Whether calls create OpenTelemetry spans. Default: if the program has set up
+                OpenTelemetry.
+            cluster_identity: Use only nodes that report this identity. Default: the identity that
+                most endpoints report.
 
-        Raises InvalidEndpointError, ValidationError.
+        Raises:
+            InvalidEndpointError: `endpoint` cannot be parsed.
+            ValidationError: Another argument is invalid.
         """
         self._wrapped = AsyncFloClient(
             endpoint,
@@ -114,12 +121,17 @@ class FloClient:
     def from_env(cls, **options: Any) -> "FloClient":
         """Creates a client from the environment variables that the command line reads.
 
-        These are FLO_HOST (by default localhost:9000), FLO_NAMESPACE, FLO_TIMEOUT_MS, FLO_KEY,
+        These are FLO_HOST (default localhost:9000), FLO_NAMESPACE, FLO_TIMEOUT_MS, FLO_KEY,
         FLO_KEY_FILE, FLO_CLUSTER_IDENTITY, FLO_TLS, FLO_TLS_CA, FLO_CLIENT_CERT and
-        FLO_CLIENT_CERT_KEY. `options` are arguments of the constructor, and override them. The
-        blocking client from this method connects at its first call, so a module can create it.
+        FLO_CLIENT_CERT_KEY. A blocking client created this way connects at its first call, so it
+        can be created at import time.
 
-        Raises InvalidEndpointError, ValidationError.
+        Args:
+            options: Constructor arguments, which override the environment.
+
+        Raises:
+            InvalidEndpointError: The endpoint cannot be parsed.
+            ValidationError: Another variable or argument is invalid.
 
         Example:
             print(FloClient.from_env(namespace="orders").namespace)  # orders
@@ -135,6 +147,9 @@ class FloClient:
         Creating one per request is cheap. Closing the view closes nothing; once this client is
         closed, calls through the view raise NotConnectedError.
 
+        Args:
+            name: The view's default namespace.
+
         Example:
             orders = client.with_namespace("orders")
             orders.kv.put("1", b"paid")
@@ -143,11 +158,14 @@ class FloClient:
 
     @property
     def namespace(self) -> str:
-        """The namespace of operations whose options name none."""
+        """The default namespace of this client's operations."""
         return self._wrapped.namespace
 
     def get_namespace(self, override: str | None) -> str:
-        """The namespace an operation uses whose options name `override`, or None.
+        """Returns the namespace that an operation would use.
+
+        Args:
+            override: The namespace in the operation's options, or None for the client's.
 
         Example:
             print(client.get_namespace(None), client.get_namespace("orders"))  # default orders
@@ -156,7 +174,7 @@ class FloClient:
 
     @property
     def observer(self) -> ClientObserver | None:
-        """The callback for events, as given to the constructor."""
+        """The `observer` callback that was passed to the constructor, or None."""
         return self._wrapped.observer
 
     @property
@@ -165,11 +183,17 @@ class FloClient:
         return self._wrapped.is_connected
 
     def connect(self) -> "FloClient":
-        """Connects to the cluster and fetches the partition table; returns the client.
+        """Connects to the cluster and fetches the partition table.
 
-        This needs one reachable node, and takes at most `timeout_ms`. Raises ConnectionFailedError,
-        also if equally many endpoints belong to different clusters, or the node's refusal, such as
-        UnauthorizedError.
+        Needs one reachable node, and takes at most the client's `timeout_ms`.
+
+        Returns:
+            This client.
+
+        Raises:
+            ConnectionFailedError: No node is reachable, or the endpoints are split evenly between
+                different clusters.
+            ServerError: The node rejected the client, for example with UnauthorizedError.
 
         Example:
             client = FloClient("localhost:9000").connect()
@@ -178,10 +202,10 @@ class FloClient:
         return self._view(self._runner.open(self._wrapped.connect()))
 
     def close(self) -> None:
-        """Ends all connections, and the client's thread. May be called twice.
+        """Closes all connections, and stops the client's thread.
 
-        Running calls in other threads end with NotConnectedError. In a forked process, it leaves
-        the connections to the parent.
+        Calling it again does nothing. Calls in progress in other threads raise NotConnectedError.
+        In a forked process, the parent's connections stay open.
 
         Example:
             client = FloClient("localhost:9000")
@@ -191,7 +215,7 @@ class FloClient:
         self._runner.close(self._wrapped.close())
 
     def interrupt(self) -> None:
-        """Ends all connections at once, and every call in flight with UnexpectedEofError.
+        """Drops all connections at once. Calls in progress raise UnexpectedEofError.
 
         The client stays open: the next call connects again. Does nothing when it is not open.
 
@@ -202,10 +226,15 @@ class FloClient:
         self._runner.call(self._wrapped.interrupt)
 
     def reconnect(self, *, timeout: Duration = 300.0) -> None:
-        """Returns when a node is connected; opens a client that is not open.
+        """Waits until a node is connected, opening the client if needed.
 
-        Calls do this on their own; use it to wait for the cluster. `timeout` is in seconds. Raises
-        ConnectionFailedError.
+        Calls reconnect automatically; use this to wait for the cluster.
+
+        Args:
+            timeout: Maximum wait in seconds (default 300).
+
+        Raises:
+            ConnectionFailedError: No node was reached in time.
 
         Example:
             client.reconnect(timeout=60)
@@ -222,10 +251,17 @@ class FloClient:
         return self._wrapped.health()
 
     def ping(self, node: str | None = None, *, timeout_ms: Duration | None = None) -> float:
-        """Pings a node; returns the round trip time in milliseconds.
+        """Checks that a node responds. Its partitions may still lack leaders.
 
-        `node` is its client address, "host:port"; None is any node. An answer means that the node
-        runs, not that its partitions have leaders. Raises FloError.
+        Args:
+            node: The node's client address, "host:port". Default: any node.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The round-trip time in milliseconds.
+
+        Raises:
+            FloError: The node is unreachable, or rejected the request.
 
         Example:
             print(f"answered in {client.ping():.2f} ms")
@@ -237,7 +273,9 @@ class FloClient:
     ) -> dict[str, object]:
         """Returns the status document of one node: nodes, partitions, leaders, terms, indexes.
 
-        `node` is the client address of the node to ask, "host:port"; any node when None.
+        Args:
+            node: The node's client address, "host:port". Default: any node.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             status = client.cluster_status()
@@ -252,12 +290,20 @@ class FloClient:
         prefix: str | bytes = "",
         after: Mapping[str, object] | None = None,
     ) -> Iterator[dict[str, object]]:
-        """Yields all keys, queues, streams, functions and runs, one object after the other.
+        """Exports all keys, queues, streams, functions and runs, in a fixed order.
 
-        Covers one namespace, or all with None; `prefix` filters by name. docs/reference/formats.md
-        lists the objects, which are those of `flo export`. Their order is fixed, so an interrupted
-        export continues `after` the last object received. Only a few pages are held in memory.
-        Raises FloError.
+        Only a few pages are held in memory.
+
+        Args:
+            namespace: The namespace to export. Default: all namespaces.
+            prefix: Export only names with this prefix.
+            after: The last object received, to resume an interrupted export.
+
+        Yields:
+            The objects that `flo export` writes; see docs/reference/formats.md.
+
+        Raises:
+            FloError: A request failed.
 
         Example:
             for found in client.export():
@@ -269,12 +315,21 @@ class FloClient:
     def import_objects(
         self, objects: Iterable[Mapping[str, object]], *, source: str, overwrite: bool = False
     ) -> ImportResult:
-        """Imports exported objects, in their order; returns how many were written or left out.
+        """Imports exported objects, in order.
 
-        Existing objects stay, unless `overwrite` is set. `source` is a name for the data: repeat an
-        interrupted import with the same one, and nothing is imported twice.
-        docs/reference/limits/operations.md#import has the details. Raises FloError; earlier objects
-        may have been written.
+        See docs/reference/limits/operations.md#import.
+
+        Args:
+            objects: Objects from `export`.
+            source: A name for this data set. Repeat an interrupted import with the same name, and
+                nothing is imported twice.
+            overwrite: Replace existing objects. By default they are kept.
+
+        Returns:
+            The numbers of objects written and skipped.
+
+        Raises:
+            FloError: The import failed. Earlier objects may have been written.
 
         Example:
             objects = [each for each in client.export("default", prefix="greet")]
@@ -319,15 +374,24 @@ class FloClient:
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Run[Any]:
-        """Starts a run of a function with `value` as its input; it waits for a worker if need be.
+        """Starts a run of a function. The run is queued until a worker is available.
 
-        key: the same key is the same run of this function, for as long as that is kept.
-        delay: seconds, or text such as "10m", before a worker may take it.
-        priority: 0 to 255; the highest is taken first.
-        labels: only a worker with all of these gets the run.
+        Args:
+            function: The function, or its name.
+            value: The run's input.
+            key: An idempotency key. While this function's run with that key is retained, it is
+                reused.
+            delay: Time before the run may execute: seconds (default 0), or text such as "10m".
+            priority: 0 to 255 (default 10). Higher priorities run first.
+            labels: Only a worker with all of these labels receives the run.
 
-        Raises ValidationError for an input that does not match the function's annotation, and
-        NotFoundError for a name that is not defined.
+        Returns:
+            A `Run` handle, without waiting for the result.
+
+        Raises:
+            ValidationError: An argument is invalid, or `value` does not match the function's
+                annotation.
+            NotFoundError: No function has this name.
 
         Example:
             run = client.start(greet, "Ada", key="ada")
@@ -379,7 +443,27 @@ class FloClient:
         labels: Mapping[str, object] | None = None,
         timeout: Duration | None = None,
     ) -> Any:
-        """Starts a run and returns its result: `start`, then `Run.result`.
+        """Starts a run and waits for its result: `start`, then `Run.result`.
+
+        Args:
+            function: The function, or its name.
+            value: The run's input.
+            key: An idempotency key. While this function's run with that key is retained, it is
+                reused.
+            delay: Time before the run may execute: seconds (default 0), or text such as "10m".
+            priority: 0 to 255 (default 10). Higher priorities run first.
+            labels: Only a worker with all of these labels receives the run.
+            timeout: Maximum wait for the result, in seconds. Default: no limit.
+
+        Returns:
+            The function's return value.
+
+        Raises:
+            ValidationError: An argument is invalid, or `value` does not match the function's
+                annotation.
+            NotFoundError: No function has this name.
+            RunFailedError: The run failed, was cancelled or timed out.
+            RequestTimeoutError: `timeout` elapsed. The run continues.
 
         Example:
             print(client.call(greet, "Ada", timeout="1m"))  # Hello, Ada
@@ -397,12 +481,19 @@ class FloClient:
         )
 
     def emit(self, name: str, data: object = None, *, key: str | None = None) -> Emitted:
-        """Stores an event. It starts the functions with `on=`, ends waits, and cancels runs.
+        """Publishes an event, which starts, resumes or cancels the runs that listen for it.
 
-        data: anything that can be an input, up to 512 KiB as JSON.
-        key: for 24 hours, the same name and key are the same event, whatever the data.
+        Args:
+            name: The event's name, as functions list it in `on=`.
+            data: Any value that can be a function's input, up to 512 KiB as JSON.
+            key: An idempotency key. For 24 hours, an event with the same name and key is a
+                duplicate, whatever its data.
 
-        Raises ValidationError.
+        Returns:
+            An `Emitted` that identifies the stored event.
+
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             emitted = client.emit("order.placed", {"id": 7}, key="order-7")
@@ -411,14 +502,21 @@ class FloClient:
         return self._runner.run(self._wrapped.emit(name, data, key=key))
 
     def subscribe(self, pattern: str, *, replay: int = 0, after: int | None = None) -> Subscription:
-        """The events that match a pattern, in their order, from the start of the block on.
+        """Subscribes to the events whose names match a pattern.
 
-        pattern: a name in which `*` stands for one segment between dots, and a last `>` for the
-            rest. The prefixes `entity:`, `topic:` and `system.` choose other topics than events.
-        replay: begins with so many of the last events that match, up to 100,000.
-        after: begins behind the event with this `sequence`; 0 is before the oldest.
+        Args:
+            pattern: A dotted name, in which `*` matches one segment and a final `>` matches the
+                rest. The prefixes `entity:`, `topic:` and `system.` select topics other than
+                events.
+            replay: First deliver this many of the latest matching events, 0 (default) to 100,000.
+            after: Start after the event with this `sequence`; 0 starts with the oldest.
 
-        Raises ValidationError.
+        Returns:
+            A `Subscription` context manager. It yields events in order, by default those published
+            after its block is entered.
+
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             with client.subscribe("order.*") as orders:
@@ -440,13 +538,17 @@ class FloClient:
         labels: Mapping[str, object] | None = None,
         worker_id: str | None = None,
     ) -> FunctionWorker:
-        """A worker that serves the functions of an app.
+        """Creates a worker that executes the functions of an app.
 
-        concurrency: how many runs it works on at once, 1 to 10,000. Sleeping runs do not count.
-        labels: what it offers to runs that ask for labels.
-        worker_id: its name in listings; by default the host's with a random end.
+        Args:
+            app: The app that defines the functions.
+            concurrency: Maximum concurrent runs, 1 to 10,000 (default 10). Sleeping runs do not
+                count.
+            labels: The worker's labels, matched against those that a run requires.
+            worker_id: The worker's name in listings. Default: the host name with a random suffix.
 
-        Raises ValidationError.
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             worker = client.new_worker(app, concurrency=100)
@@ -469,19 +571,22 @@ class FloClient:
         wait: Duration | None = None,
         owner: str | None = None,
     ) -> Lock:
-        """A lock that one holder at a time has, in the whole cluster.
+        """Creates a cluster-wide exclusive lock, for use as a context manager.
 
-        The block begins when the lock is taken, and it is renewed meanwhile. If that fails, `check`
-        raises LockLostError, and so does the end of the block. docs/data/key-value.md#locks says
-        what that promises.
+        Entering the block acquires the lock, which is then renewed automatically. If renewal fails,
+        `check` and the end of the block raise LockLostError. See docs/data/key-value.md#locks for
+        the guarantees.
 
-        ttl: after what time the lock is free when its holder has died: seconds, or text as "30s";
-            0.1 s to a day.
-        wait: how long to wait for the lock before LockNotAcquiredError; 0: not at all, None: for
-            ever.
-        owner: what others are told of the holder; by default its host and process.
+        Args:
+            name: The lock's name.
+            ttl: Time until a dead holder's lock expires: seconds (default 30), or text such as
+                "30s"; 0.1 s to a day.
+            wait: Seconds to wait for the lock before LockNotAcquiredError; 0 does not wait.
+                Default: no limit.
+            owner: The holder's name, shown to others. Default: host name and process id.
 
-        Raises ValidationError.
+        Raises:
+            ValidationError: `ttl` or `wait` is invalid.
 
         Example:
             with client.lock("report", ttl="30s", wait="10s") as lock:
@@ -491,13 +596,17 @@ class FloClient:
         return Lock(self._wrapped.lock(name, ttl, wait=wait, owner=owner), self._runner)
 
     def election(self, name: str, ttl: Duration = 15, *, candidate: str | None = None) -> Election:
-        """An election: of all candidates with this name, one leads.
+        """Creates a candidate in a leader election, for use as a context manager.
 
-        ttl: after what time another one leads when the leader has died; as of `lock`.
-        candidate: what others are told of this one, such as its address; by default its host and
-            process.
+        Args:
+            name: The election's name. Of all its candidates, one leads at a time.
+            ttl: Time until a dead leader is replaced: seconds (default 15), or text such as "15s";
+                0.1 s to a day.
+            candidate: This candidate's name or address, shown to others. Default: host name and
+                process id.
 
-        Raises ValidationError.
+        Raises:
+            ValidationError: `ttl` is invalid.
 
         Example:
             with client.election("scheduler", candidate="10.0.0.5:8080") as term:

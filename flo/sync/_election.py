@@ -14,10 +14,10 @@ from flo.sync._runner import Runner
 
 
 class Election:
-    """One candidate leads, the others wait; made by `client.election`.
+    """A candidate in a leader election, from `client.election`.
 
-    The block begins when this candidate leads, with the `Lock` that says so: its `token` is the
-    number of the term. A leader that is lost to the others is followed by the next one.
+    Entering the block waits until this candidate leads, and returns the leader's `Lock`, whose
+    `token` is the term. If the leader dies or becomes unreachable, another candidate takes over.
 
     Example:
         with client.election("scheduler") as term:
@@ -29,9 +29,12 @@ class Election:
         self._runner = runner
 
     def leader(self) -> Leader | None:
-        """Who leads now; None while nobody does. Raises FloError.
+        """Returns the current leader, or None if there is none.
 
-        A leader that died is still named until its time to live ends.
+        A dead leader is still reported until its time to live ends.
+
+        Raises:
+            FloError: The request failed.
 
         Example:
             print(client.election("scheduler").leader())  # None
@@ -39,10 +42,10 @@ class Election:
         return self._runner.run(self._wrapped.leader())
 
     def follow(self) -> Iterator[Leader | None]:
-        """Yields who leads, now and after each change, forever. None: nobody.
+        """Yields the current leader and then each new one, or None while there is no leader.
 
-        Goes on after any outage, as long as the client is open. Of several changes in a short time,
-        only the last may be told.
+        Survives outages while the client is open. Of several rapid changes, only the last may be
+        reported.
 
         Example:
             for leader in client.election("scheduler").follow():

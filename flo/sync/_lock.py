@@ -11,10 +11,9 @@ from flo.sync._runner import Runner
 
 
 class Lock:
-    """A lock that ends by itself when its holder dies; made by `client.lock`.
+    """A distributed lock that expires if its holder dies, from `client.lock`.
 
-    It cannot be taken twice by the same holder. Holders of one program get it in the order in which
-    they asked.
+    It is not reentrant. Waiters that share a client acquire it in the order of their requests.
 
     Example:
         with client.lock("report", ttl="30s") as lock:
@@ -27,19 +26,22 @@ class Lock:
 
     @property
     def key(self) -> str:
-        """The key that is the lock."""
+        """The key under which the lock is stored."""
         return self._wrapped.key
 
     @property
     def token(self) -> int:
-        """The fencing token: a number that grows with each holder. 0 before the first one.
+        """The fencing token, which increases with each holder. 0 until first acquired.
 
-        Give it to what the lock protects, which refuses a lower one than it has seen.
+        Pass it to the protected resource, which should reject tokens lower than one it has seen.
         """
         return self._wrapped.token
 
     def check(self) -> None:
-        """Raises LockLostError unless the lock is held; sends nothing.
+        """Checks that the lock is still held, without sending a request.
+
+        Raises:
+            LockLostError: The lock is not held.
 
         Example:
             with client.lock("report") as lock:
@@ -48,13 +50,17 @@ class Lock:
         self._wrapped.check()
 
     def acquire(self) -> bool:
-        """Takes the lock; returns False if it was not free within `wait`.
+        """Acquires the lock, and renews it until `release`.
 
-        It is then renewed until `release`, which is also needed when it was lost. Rather use
-        `with`, which releases it in any case. Ask `check` before each step that needs the lock.
+        Call `release` even if the lock was lost, and `check` before each step that needs the lock.
+        Prefer `with`, which always releases the lock.
 
-        Raises FloError when the cluster could not be reached in that time. The lock may then be
-        taken for its time to live.
+        Returns:
+            True, or False if the lock did not become free within its `wait` time.
+
+        Raises:
+            FloError: The cluster was unreachable in that time. The lock may have been acquired, and
+                then stays held until its time to live ends.
 
         Example:
             lock = client.lock("report", wait=0)
@@ -64,9 +70,10 @@ class Lock:
         return self._runner.run(self._wrapped.acquire())
 
     def release(self) -> bool:
-        """Frees the lock; returns whether it was held until now.
+        """Releases the lock. If the cluster is unreachable, it expires after its time to live.
 
-        When the cluster cannot be reached, the lock ends with its time to live.
+        Returns:
+            Whether the lock was held until this call.
 
         Example:
             lock = client.lock("report")

@@ -32,7 +32,12 @@ from flo.sync._runner import Runner
 
 
 class QueueOperations:
-    """The queue operations of one client.
+    """Queue operations, available as `client.queue`.
+
+    The first enqueue creates a queue. Messages are stored on a majority of replicas, and delivered
+    by lowest priority number, then oldest first. A dequeued message is leased: an acknowledgement
+    deletes it, and otherwise it is redelivered when the lease expires. By default it becomes a dead
+    letter after five deliveries. Any request can raise a `FloError`.
 
     Example:
         client.queue.enqueue("mail", b"to Ada")
@@ -53,10 +58,20 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> MessageSeq:
-        """Puts a message into a queue, exactly once; returns its sequence number.
+        """Adds a message to a queue, exactly once.
 
-        The number is `repeated` if an earlier message has the same dedup key: then it is that
-        message's, and nothing was added.
+        Args:
+            queue: The queue's name.
+            payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            options: `priority`, `delay_ms`, `dedup_key` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The message's sequence number. If `dedup_key` matches an earlier message, nothing is
+            added, and the result is that message's number with `repeated` set.
+
+        Raises:
+            RateLimitedError: The queue or its namespace is at its limit.
 
         Example:
             client.queue.enqueue("mail", b"urgent", EnqueueOptions(priority=0))
@@ -74,13 +89,22 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> builtins.list[int]:
-        """Puts many messages into a queue; returns their sequence numbers, in the same order.
+        """Adds several messages to a queue.
 
-        Each is a `MessageSeq`, as from `enqueue`.
+        Up to 1,000 messages and 512 KiB are enqueued atomically. More are split into several
+        requests, and after an error the earlier ones may have succeeded.
 
-        Up to 1,000 messages, and up to 512 KiB, are enqueued in one step, all or none. Longer lists
-        take several steps, and after an error the earlier ones may have succeeded. `options` apply
-        to plain payloads.
+        Args:
+            queue: The queue's name.
+            items: Payloads, or `QueueItem` objects with their own settings.
+            options: `namespace`, and the `priority`, `delay_ms` and `dedup_key` of plain payloads.
+            timeout_ms: Time limit of each request in milliseconds. Default: the client's.
+
+        Returns:
+            One `MessageSeq` per item, in the same order.
+
+        Raises:
+            RateLimitedError: The queue or its namespace is at its limit.
 
         Example:
             client.queue.enqueue_batch("mail", [b"to Ada", b"to Alan"])
@@ -97,10 +121,17 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> DequeueResult:
-        """Takes up to `count` messages, at most 100; with `block_ms` waits for a first one.
+        """Leases messages from a queue. Call `ack` for each after processing it.
 
-        Each is leased to the caller for its visibility time: acknowledge it when it is
-        processed. The result may be empty.
+        Args:
+            queue: The queue's name.
+            count: Maximum number of messages, 1 (default) to 100.
+            options: `block_ms` (wait for the first message; default: no wait), `visibility_ms`
+                (lease duration; default: the queue's) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `DequeueResult`, whose `messages` may be empty.
 
         Example:
             taken = client.queue.dequeue("mail", 10, DequeueOptions(block_ms=5000))
@@ -111,18 +142,23 @@ class QueueOperations:
     def consume(
         self, queue: str, count: int = 10, options: DequeueOptions | None = None
     ) -> Iterator[Message]:
-        """Yields messages as they arrive, forever, one at a time.
+        """Yields a queue's messages one at a time as they arrive. Call `ack` for each.
 
-        Acknowledge each one. While the loop's body works on a message, its lease (30 s, or
-        `visibility_ms`) is renewed; afterwards it ends by itself, and what was not acknowledged
-        comes again. Up to `count` messages are taken at a time, but only as many as the body can
-        begin soon; what it has not begun when the loop ends goes back at once, and does not count
-        as delivered.
+        A message's lease is renewed while the loop body handles it. Afterwards the lease expires,
+        and an unacknowledged message is redelivered. When the loop ends, prefetched messages are
+        released at once, and do not count as delivered. The loop survives outages while the client
+        is open; only a permanent error ends it.
 
-        It goes on after any outage, as long as the client is open; only permanent refusals end it.
-        SIGTERM lets the body finish its message, and then raises SystemExit where the next one was
-        awaited, unless the program has its own handler, or the loop runs outside of the main
-        thread.
+        Args:
+            queue: The queue's name.
+            count: Maximum messages per fetch, 1 to 100 (default 10). No more are fetched than the
+                body can start soon.
+            options: `visibility_ms` (lease duration), `block_ms` (duration of each long poll), both
+                30 s by default, and `namespace`.
+
+        Raises:
+            SystemExit: SIGTERM arrived, and the body has finished its message. Only in the main
+                thread, and if the program has no SIGTERM handler of its own.
 
         Example:
             client.queue.enqueue("mail", b"to Ada")
@@ -142,8 +178,14 @@ class QueueOperations:
     ) -> None:
         """Acknowledges messages, which deletes them.
 
-        It also counts after the end of the lease, unless another consumer has got the message
-        since: then it is ignored. So are plain numbers of messages that are not leased.
+        Works even after the lease has expired, unless another consumer has since received the
+        message. Such messages are ignored, as are plain integers for messages that are not leased.
+
+        Args:
+            queue: The queue's name.
+            seqs: The `seq` of each message.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             taken = client.queue.dequeue("mail")
@@ -160,10 +202,16 @@ class QueueOperations:
         delay_ms: Duration | None = None,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Returns leased messages at once, or after `delay_ms`; with `to_dlq` makes them dead
-        letters.
+        """Releases leased messages for redelivery, or makes them dead letters.
 
-        What another consumer has got since is ignored.
+        Messages that another consumer has since received are ignored.
+
+        Args:
+            queue: The queue's name.
+            seqs: The `seq` of each message.
+            options: `to_dlq` (make them dead letters), `delay_ms` (default 0) and `namespace`.
+            delay_ms: Milliseconds until redelivery. Overrides `options.delay_ms`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             taken = client.queue.dequeue("mail")
@@ -181,7 +229,15 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Extends leases, counted from now. What another consumer has got since is ignored.
+        """Extends the leases of messages.
+
+        Messages that another consumer has since received are ignored.
+
+        Args:
+            queue: The queue's name.
+            seqs: The `seq` of each message.
+            options: `extend_ms` (lease duration from now; default: the queue's) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             taken = client.queue.dequeue("mail")
@@ -198,7 +254,13 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> DequeueResult:
-        """Returns the next messages, at most 100, without taking them.
+        """Returns the next messages of a queue without leasing them.
+
+        Args:
+            queue: The queue's name.
+            count: Maximum number of messages, 1 (default) to 100.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             print((client.queue.peek("mail")).messages)
@@ -214,6 +276,11 @@ class QueueOperations:
     ) -> DequeueResult:
         """Lists the dead letters, oldest first. A queue keeps the last 10,000.
 
+        Args:
+            queue: The queue's name.
+            options: `limit` (1 to 1,000, default 100) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
         Example:
             for letter in (client.queue.dlq_list("mail")).messages:
                 print(letter.seq, letter.delivery_count)
@@ -228,10 +295,17 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> int:
-        """Puts dead letters back into the queue, with a delivery count of 0; None is all of them.
+        """Moves dead letters back into the queue, with a delivery count of 0.
 
-        They are delivered at once, or after the `delay_ms` of `options`. Others are ignored.
-        Returns for how many it asked.
+        Args:
+            queue: The queue's name.
+            seqs: The sequence numbers, or None for all dead letters. Numbers that are not dead
+                letters are ignored.
+            options: `delay_ms` (time until delivery, default 0) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The number requeued. With `seqs` and no delay, ignored numbers are counted too.
 
         Example:
             letters = (client.queue.dlq_list("mail")).messages
@@ -244,7 +318,15 @@ class QueueOperations:
     def dlq_purge(
         self, queue: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
     ) -> int:
-        """Deletes all dead letters; returns how many there were.
+        """Deletes all dead letters of a queue.
+
+        Args:
+            queue: The queue's name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The number of dead letters deleted.
 
         Example:
             print(client.queue.dlq_purge("mail"), "dead letters thrown away")
@@ -256,7 +338,15 @@ class QueueOperations:
     def purge(
         self, queue: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
     ) -> int:
-        """Deletes all messages, leased ones too, but not the dead letters; returns how many.
+        """Deletes all messages of a queue, including leased ones, but not its dead letters.
+
+        Args:
+            queue: The queue's name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The number of messages deleted.
 
         Example:
             print(client.queue.purge("mail"), "messages thrown away")
@@ -273,10 +363,21 @@ class QueueOperations:
         namespace: str | None = None,
         timeout_ms: Duration | None = None,
     ) -> bool:
-        """Deletes a queue with its settings; returns whether it existed.
+        """Deletes a queue and its settings.
 
-        Raises ConflictError when it holds messages or dead letters, unless `force` is set. A new
-        queue of this name gives higher sequence numbers.
+        A new queue with the same name continues with higher sequence numbers.
+
+        Args:
+            queue: The queue's name.
+            force: Delete the queue even if it holds messages or dead letters.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            Whether the queue existed.
+
+        Raises:
+            ConflictError: The queue is not empty, and `force` is not set.
 
         Example:
             client.queue.enqueue("mail", b"to Ada")
@@ -291,6 +392,11 @@ class QueueOperations:
     ) -> QueueInfo:
         """Counts the ready, delayed, leased and dead messages of a queue.
 
+        Args:
+            queue: The queue's name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
         Example:
             print((client.queue.info("mail")).ready)
         """
@@ -301,7 +407,12 @@ class QueueOperations:
     def configure(
         self, queue: str, options: QueueConfigureOptions, *, timeout_ms: Duration | None = None
     ) -> None:
-        """Changes the settings of a queue, or creates it.
+        """Changes the settings of a queue, and creates it if needed.
+
+        Args:
+            queue: The queue's name.
+            options: The settings to change.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             client.queue.configure("mail", QueueConfigureOptions(max_attempts=10))
@@ -319,8 +430,18 @@ class QueueOperations:
     ) -> None:
         """Limits the messages and payload bytes of a queue, and creates it if needed.
 
-        0 removes a limit, and None leaves it as it is. An enqueue that would exceed one raises
-        RateLimitedError. Dead letters do not count. This needs the right `admin`.
+        An enqueue that would exceed a limit raises RateLimitedError. Dead letters do not count.
+        Requires the `admin` permission.
+
+        Args:
+            queue: The queue's name.
+            max_messages: Maximum number of messages. 0 removes the limit; None keeps it.
+            max_bytes: Maximum total payload bytes. 0 removes the limit; None keeps it.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            ValidationError: Neither limit is passed, or one is out of range.
 
         Example:
             client.queue.set_limits("mail", max_messages=100_000, max_bytes=1 << 30)
@@ -338,7 +459,12 @@ class QueueOperations:
     def usage(
         self, queue: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
     ) -> QueueUsage:
-        """Returns the messages and payload bytes of a queue, with its limits.
+        """Returns a queue's message count, payload bytes and limits.
+
+        Args:
+            queue: The queue's name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             print((client.queue.usage("mail")).payload_bytes)
@@ -350,7 +476,11 @@ class QueueOperations:
     def list(
         self, options: QueueListOptions | None = None, *, timeout_ms: Duration | None = None
     ) -> QueueListResult:
-        """Lists the queues of a namespace with their message counts, by name.
+        """Lists one page of a namespace's queues with their message counts, sorted by name.
+
+        Args:
+            options: `prefix`, `limit` (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             for queue in (client.queue.list()).queues:

@@ -42,7 +42,11 @@ from flo.sync._runner import Runner
 
 
 class StreamOperations:
-    """The stream operations of one client.
+    """Stream operations, available as `client.stream`.
+
+    The first append creates a stream. Records are ordered by id, and are retained until trimmed;
+    reading does not remove them. A consumer group delivers each record to one of its consumers, and
+    redelivers it unless it is acknowledged in time. Any request can raise a `FloError`.
 
     Example:
         client.stream.append("events", b"created")
@@ -62,7 +66,16 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> StreamAppendResult:
-        """Appends a record, exactly once; returns its id.
+        """Appends a record to a stream, exactly once.
+
+        Args:
+            stream: The stream's name.
+            payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            options: `headers`, `partition`, `partition_key` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `StreamAppendResult` with the record's `id`.
 
         Example:
             options = StreamAppendOptions(headers={"type": "created"})
@@ -81,11 +94,19 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> builtins.list[StreamID]:
-        """Appends many records; returns their ids, in the same order.
+        """Appends several records to a stream.
 
-        Up to 1,000 of them, and up to 512 KiB, are appended in one step, all or none; longer lists
-        take several, and an error says nothing about the steps before. The headers in `options` are
-        for plain payloads.
+        Up to 1,000 records and 512 KiB are appended atomically. More are split into several
+        requests, and after an error the earlier ones may have succeeded.
+
+        Args:
+            stream: The stream's name.
+            items: Payloads, or `StreamItem` objects with their own headers.
+            options: `partition`, `partition_key`, `namespace`, and the `headers` of plain payloads.
+            timeout_ms: Time limit of each request in milliseconds. Default: the client's.
+
+        Returns:
+            The ids of the records, in the same order.
 
         Example:
             client.stream.append_batch("events", [b"created", b"paid"])
@@ -101,7 +122,16 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> StreamReadResult:
-        """Reads records, oldest first. A stream that does not exist has none.
+        """Reads records from a stream, oldest first.
+
+        Args:
+            stream: The stream's name.
+            options: The range (`start`, `end`, `tail`), `partition`, `count` (default 100),
+                `block_ms` (default: no wait) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `StreamReadResult`. Its `records` are empty if the stream does not exist.
 
         Example:
             page = client.stream.read("events", StreamReadOptions(count=10))
@@ -114,11 +144,15 @@ class StreamOperations:
     def follow(
         self, stream: str, options: StreamReadOptions | None = None
     ) -> Iterator[StreamRecord]:
-        """Yields records from `start` on, then new ones as they are appended, forever.
+        """Yields a stream's records, and then new ones as they are appended.
 
-        Goes on at the same place after any outage, as long as the client is open; only permanent
-        refusals end it. With `tail`, it begins with what is appended after the first question to
-        the server. With an `end`, it stops at the first record after that.
+        Resumes at the same position after an outage while the client is open. A permanent error
+        ends it.
+
+        Args:
+            stream: The stream's name.
+            options: As for `read`. `start` is the first id. `tail` yields only records appended
+                after the first request. With `end`, iteration stops when a later record arrives.
 
         Example:
             client.stream.append("events", b"created")
@@ -135,7 +169,12 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> StreamInfo:
-        """Returns the number of records, and the first and last id; zeros without such a stream.
+        """Returns a stream's size and its first and last id; zeros if it does not exist.
+
+        Args:
+            stream: The stream's name.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             print((client.stream.info("events")).count)
@@ -149,7 +188,19 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> StreamTrimResult:
-        """Removes the oldest records, up to the limits in `options`; at least one is needed.
+        """Deletes the oldest records of a stream.
+
+        Args:
+            stream: The stream's name.
+            options: At least one of the limits `before`, `max_len`, `max_age_seconds` and
+                `max_bytes`; also `dry_run` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `StreamTrimResult` with the number of records `removed`.
+
+        Raises:
+            ValidationError: No limit is set, or a limit is below 1.
 
         Example:
             client.stream.trim("events", StreamTrimOptions(max_len=10_000))
@@ -163,11 +214,18 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Creates a stream with several partitions, or with limits.
+        """Creates a stream with several partitions or with retention limits.
 
-        Streams with default settings are created by their first append.
+        A stream with default settings is created by its first append.
 
-        Raises ConflictError when it exists with another number of partitions.
+        Args:
+            stream: The stream's name.
+            options: `partitions` (default 1), `max_len`, `max_age_seconds`, `max_bytes` and
+                `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            ConflictError: The stream exists with a different number of partitions.
 
         Example:
             client.stream.create("clicks", StreamCreateOptions(partitions=4, max_len=100_000))
@@ -177,7 +235,15 @@ class StreamOperations:
     def alter(
         self, stream: str, options: StreamAlterOptions, *, timeout_ms: Duration | None = None
     ) -> None:
-        """Changes the limits of a stream. Raises NotFoundError.
+        """Changes the retention limits of a stream.
+
+        Args:
+            stream: The stream's name.
+            options: The new limits. None keeps a limit, and 0 removes it.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The stream does not exist.
 
         Example:
             client.stream.append("events", b"created")
@@ -193,9 +259,19 @@ class StreamOperations:
         namespace: str | None = None,
         timeout_ms: Duration | None = None,
     ) -> bool:
-        """Deletes a stream with all its records; returns whether it existed.
+        """Deletes a stream and all its records.
 
-        Without `force`, a stream with records or consumer groups raises ConflictError.
+        Args:
+            stream: The stream's name.
+            force: Delete the stream even if it has records or consumer groups.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            Whether the stream existed.
+
+        Raises:
+            ConflictError: The stream has records or groups, and `force` is not set.
 
         Example:
             client.stream.delete("events", force=True)
@@ -213,9 +289,19 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> StreamReadResult:
-        """Reads records for a consumer: first those to be delivered again, then new ones.
+        """Reads records as a consumer of a group: first redeliveries, then new records.
 
-        No other consumer gets them until they are returned, or not acknowledged in time.
+        No other consumer receives them until `group_nack` releases them or the ack timeout expires.
+
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            consumer: The consumer's name within the group.
+            options: `count` (default 100), `block_ms` (default: no wait) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `StreamReadResult`, whose `records` may be empty.
 
         Example:
             options = StreamGroupReadOptions(count=10, block_ms=5000)
@@ -236,12 +322,20 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Acknowledges records.
+        """Acknowledges records, so that the group does not redeliver them.
 
-        It also counts after the end of the ack timeout, unless another consumer has got the record
-        since: then it is ignored. So are ids that are not pending.
+        Works even after the ack timeout, unless another consumer has since received the record.
+        Such records are ignored, as are ids that are not pending.
 
-        Raises NotFoundError when there is no such stream or group.
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            ids: The `id` of each record.
+            options: `consumer` (optional) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The stream or group does not exist.
 
         Example:
             taken = client.stream.group_read("events", "billing", "worker-1")
@@ -262,10 +356,18 @@ class StreamOperations:
         delay_ms: Duration | None = None,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Returns records, to be delivered again, at once or after `delay_ms`.
+        """Releases pending records for redelivery.
 
-        What another consumer has got since is ignored. A delay gives up the order of an exclusive
-        or key-shared group: later records do not wait for these.
+        Records that another consumer has since received are ignored. A delay breaks the order of an
+        exclusive or key-shared group: later records do not wait for these.
+
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            ids: The `id` of each record.
+            options: `consumer`, `delay_ms` (default 0) and `namespace`.
+            delay_ms: Milliseconds until redelivery. Overrides `options.delay_ms`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             taken = client.stream.group_read("events", "billing", "worker-1")
@@ -287,7 +389,17 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Extends the ack timeout of records. What another consumer has got since is ignored.
+        """Extends the ack timeout of pending records.
+
+        Records that another consumer has since received are ignored.
+
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            ids: The `id` of each record.
+            options: `extend_ms` (from now; default: the group's ack timeout), `consumer` and
+                `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             taken = client.stream.group_read("events", "billing", "worker-1")
@@ -310,12 +422,24 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> StreamClaimResult:
-        """Moves pending records to a consumer, from `start_id` on.
+        """Transfers pending records to a consumer.
 
-        With a `min_idle_ms` of 0, it returns only the consumer's own records; otherwise also those
-        of others that were delivered at least that long ago. Records that the consumer already has
-        are returned again: this counts as a delivery and restarts their ack timeout, but never
-        takes them away.
+        The consumer's own pending records are returned too. That counts as a delivery and restarts
+        their ack timeout, but never takes them from the consumer.
+
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            consumer: The consumer's name within the group.
+            min_idle_ms: Claim other consumers' records that were delivered at least this many
+                milliseconds ago. 0 returns only this consumer's own.
+            start_id: The first id to consider. Default: the start of the stream.
+            count: Maximum number of records, 1 to 1,000 (default 100).
+            options: Only `namespace` is used.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            One page of `records`. Pass `next_cursor` as `start_id` until `done` is True.
 
         Example:
             claimed = client.stream.group_claim("events", "billing", "worker-2", 60_000)
@@ -343,9 +467,15 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> builtins.list[PendingEntry]:
-        """Lists delivered records without an acknowledgement, of one consumer or all; up to 1,000.
+        """Lists up to 1,000 records that a group has delivered but that are unacknowledged.
 
-        For one consumer, it searches only the oldest 10,000 of the group.
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            consumer: List only this consumer's records, from among the group's oldest 10,000.
+                Default: all consumers.
+            options: Only `namespace` is used.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             for entry in client.stream.group_pending("events", "billing"):
@@ -365,9 +495,16 @@ class StreamOperations:
     ) -> None:
         """Creates a consumer group with its own settings.
 
-        Groups with default settings are created by their first read.
+        A group with default settings is created by its first read.
 
-        Raises ConflictError when the group exists in another mode.
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            options: The group's mode, start position and redelivery settings.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            ConflictError: The group exists with a different mode.
 
         Example:
             options = StreamGroupCreateOptions(mode=GroupMode.EXCLUSIVE, max_deliver=3)
@@ -383,9 +520,16 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Changes the settings of a group. Its mode never changes.
+        """Changes the settings of a consumer group. Its mode cannot be changed.
 
-        Raises NotFoundError when there is no such stream or group.
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            options: The settings to change.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The stream or group does not exist.
 
         Example:
             client.stream.group_join("events", "billing", "worker-1")
@@ -405,7 +549,14 @@ class StreamOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Adds a consumer to a group, and creates the group if needed. Reading does that too.
+        """Adds a consumer to a group, creating the group if needed, as `group_read` also does.
+
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            consumer: The consumer's name within the group.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             client.stream.group_join("events", "billing", "worker-1")
@@ -425,6 +576,13 @@ class StreamOperations:
     ) -> None:
         """Removes a consumer from a group. Records it has not acknowledged stay pending.
 
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            consumer: The consumer's name within the group.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
         Example:
             client.stream.group_leave("events", "billing", "worker-1")
         """
@@ -440,7 +598,15 @@ class StreamOperations:
         namespace: str | None = None,
         timeout_ms: Duration | None = None,
     ) -> GroupInfo:
-        """Returns position and consumers of a group. One that does not exist looks like a new one.
+        """Returns a consumer group's position, settings and consumers.
+
+        A group that does not exist is reported like a new one.
+
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             client.stream.group_join("events", "billing", "worker-1")
@@ -453,10 +619,15 @@ class StreamOperations:
     def groups(
         self, stream: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
     ) -> builtins.list[GroupSummary]:
-        """Lists the consumer groups of a stream, by name.
+        """Lists the consumer groups of a stream, sorted by name.
 
-        Those that are `kept` belonged to a stream of this name that was deleted: only their
-        settings are left, until `group_delete`, or until the stream is there again.
+        Groups with `kept` set belonged to a deleted stream of this name. Only their settings
+        remain, until `group_delete` or until the stream is created again.
+
+        Args:
+            stream: The stream's name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             client.stream.group_join("events", "billing", "worker-1")
@@ -475,7 +646,16 @@ class StreamOperations:
         namespace: str | None = None,
         timeout_ms: Duration | None = None,
     ) -> bool:
-        """Deletes a group; returns whether it existed. The records stay.
+        """Deletes a consumer group. The stream's records are not affected.
+
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            Whether the group existed.
 
         Example:
             client.stream.group_delete("events", "billing")
@@ -494,9 +674,18 @@ class StreamOperations:
         namespace: str | None = None,
         timeout_ms: Duration | None = None,
     ) -> StreamClaimResult:
-        """Lists the dead letters of a group that are still in its stream, from `start_id` on.
+        """Lists a group's dead letters whose records are still in the stream.
 
-        Lists up to `count`, at most 1,000; continue with `next_cursor` until it is `done`.
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            start_id: The first id to consider. Default: the start of the stream.
+            count: Maximum number of records, 1 to 1,000 (default 100).
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            One page of `records`. Pass `next_cursor` as `start_id` until `done` is True.
 
         Example:
             for letter in (client.stream.group_dlq_list("events", "billing")).records:
@@ -518,9 +707,19 @@ class StreamOperations:
         namespace: str | None = None,
         timeout_ms: Duration | None = None,
     ) -> int:
-        """Delivers dead letters to the group again, with a delivery count of 0; None: all.
+        """Redelivers dead letters to a group, with a delivery count of 0.
 
-        They are delivered after `delay_ms`. Others are ignored. Returns for how many it asked.
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            ids: The record ids. Those that are not dead letters are ignored. Default: all dead
+                letters.
+            delay_ms: Milliseconds until delivery (default 0).
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit of each request in milliseconds. Default: the client's.
+
+        Returns:
+            The number of records requested, including ignored ones.
 
         Example:
             client.stream.group_dlq_requeue("events", "billing", delay_ms=60_000)
@@ -539,9 +738,18 @@ class StreamOperations:
         namespace: str | None = None,
         timeout_ms: Duration | None = None,
     ) -> int:
-        """Forgets all dead letters of a group; returns how many there were.
+        """Clears a group's list of dead letters.
 
-        The records stay in the stream, and in the stream of dead letters, `events.dlq`.
+        The records remain in the stream, and in its dead-letter stream `<stream>.dlq`.
+
+        Args:
+            stream: The stream's name.
+            group: The consumer group's name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The number of dead letters cleared.
 
         Example:
             print(client.stream.group_dlq_purge("events", "billing"), "dead letters")
@@ -553,7 +761,11 @@ class StreamOperations:
     def list(
         self, options: StreamListOptions | None = None, *, timeout_ms: Duration | None = None
     ) -> StreamListResult:
-        """Lists the streams of a namespace, by name.
+        """Lists one page of a namespace's streams, sorted by name.
+
+        Args:
+            options: `prefix`, `limit` (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             for stream in (client.stream.list()).streams:

@@ -45,6 +45,7 @@ _PAGES = {
 _HEAD = "<!-- `make generate` writes this page from the docstrings. -->"
 _EXAMPLE = re.compile(r"^Example:\n((?:    .*\n?|\n)+)", re.MULTILINE)
 _ARGUMENT = re.compile(r"^([a-z_]+(?:, [a-z_]+)*): ", re.MULTILINE)
+_ENTRY = re.compile(r"^([\w.]+): ", re.MULTILINE)
 _WIDTH = 100
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -227,8 +228,14 @@ def _text(doc: str) -> str:
 
 
 def _paragraphs(text: str) -> str:
-    """A paragraph whose lines begin with `name: ` becomes a list."""
-    return paragraphs(
-        prose(_ARGUMENT.sub(r"- `\1`: ", each) if _ARGUMENT.match(each) else each, "../..")
-        for each in text.split("\n\n")
-    )
+    return paragraphs(prose(_paragraph(each), "../..") for each in text.split("\n\n"))
+
+
+def _paragraph(text: str) -> str:
+    """The `name: ` entries of a section such as `Args:`, or of a paragraph, become a list."""
+    heading, _, body = text.partition("\n")
+    if heading in ("Returns:", "Yields:"):
+        return f"{heading} {dedent(body)}"
+    if heading in ("Args:", "Attributes:", "Raises:"):
+        return paragraphs([heading, _ENTRY.sub(r"- `\1`: ", dedent(body))])
+    return _ARGUMENT.sub(r"- `\1`: ", text) if _ARGUMENT.match(text) else text

@@ -32,6 +32,7 @@ def test_no_page_is_stale(pages):
         ("cli.md", ["### flo stream group dlq requeue\n", "flo kv set KEY [VALUE]", "`--cas V`"]),
         ("python", [f"## `flo.{name}`\n" for name in flo.__all__]),
         ("python", ["### `KVOperations.put`", "### `FloClient.connect`", "- `attempts`: "]),
+        ("python", ["Args:\n\n- `key`: ", "Raises:\n\n- `ConflictError`: ", "\nReturns: "]),
     ],
     ids=lambda each: each if isinstance(each, str) else "",
 )
