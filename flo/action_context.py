@@ -18,7 +18,7 @@ _T = TypeVar("_T")
 
 @dataclass
 class ActionWorkerOptions:
-    """How a worker works; see `FloClient.new_action_worker`."""
+    """The settings of an `ActionWorker`. `FloClient.new_action_worker` describes each field."""
 
     worker_id: str = ""
     concurrency: int = 10
@@ -44,7 +44,10 @@ class ActionResult:
 
 @dataclass
 class ActionContext:
-    """One attempt of a run. `task_id` is the run's id, which is the same in every attempt."""
+    """One attempt of a run, as passed to an action's handler.
+
+    `task_id` is the run's id, which is the same in every attempt.
+    """
 
     task_id: str
     action_name: str
@@ -54,18 +57,30 @@ class ActionContext:
     namespace: str
     _touch: Callable[[Duration], Awaitable[None]] = field(repr=False)
     cancelled: bool = False
-    """Whether the attempt is over: its time has passed, or a touch has found its lease lost."""
+    """Whether the attempt has timed out, or a touch has found its lease lost."""
 
     def input(self) -> bytes:
-        """The input as it was given."""
+        """Returns the run's input as raw bytes."""
         return self.payload
 
     def json(self) -> Any:  # noqa: ANN401  # JSON has no static type
-        """The input as JSON. Raises ValueError."""
+        """Returns the run's input parsed as JSON.
+
+        Raises:
+            ValueError: The input is not valid JSON.
+        """
         return json.loads(self.payload)
 
     def into(self, cls: Callable[..., _T]) -> _T:
-        """Calls `cls` with the fields of a JSON object, or with any other JSON input."""
+        """Parses the run's input as JSON, and builds an object from it.
+
+        Args:
+            cls: A class or factory. It receives a JSON object's fields as keyword arguments, or any
+                other value as its only argument.
+
+        Raises:
+            ValueError: The input is not valid JSON.
+        """
         value = self.json()
         return cls(**value) if isinstance(value, dict) else cls(value)
 
@@ -75,17 +90,29 @@ class ActionContext:
         return json.dumps(value).encode()
 
     def result(self, outcome: str, value: object = None) -> ActionResult:
-        """A result to return. Bytes stay as they are, None is empty, and all else becomes JSON."""
+        """Creates a result with a named outcome, for the handler to return.
+
+        Args:
+            outcome: The outcome's name, on which a workflow can branch.
+            value: The output. Bytes are unchanged, None is empty, and anything else becomes JSON.
+        """
         if value is None or isinstance(value, bytes):
             return ActionResult(outcome, value or b"")
         return ActionResult(outcome, self.to_bytes(value))
 
     async def touch(self, extend_ms: Duration = 30_000) -> None:
-        """Lets the lease last so long from now. Raises ConflictError if it is lost."""
+        """Extends the run's lease.
+
+        Args:
+            extend_ms: The new lease duration in milliseconds from now (default 30,000).
+
+        Raises:
+            ConflictError: The lease was lost.
+        """
         await self._touch(extend_ms)
 
     async def check_cancelled(self) -> None:
-        """Raises `asyncio.CancelledError` if the attempt is over."""
+        """Raises `asyncio.CancelledError` if the attempt has timed out or lost its lease."""
         if self.cancelled:
             raise asyncio.CancelledError
 

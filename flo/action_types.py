@@ -11,13 +11,13 @@ from flo.argument_types import Duration
 
 
 class ActionType(IntEnum):
-    """Who runs an action: a worker of the user."""
+    """The kind of an action. The only kind, `USER`, is executed by your own workers."""
 
     USER = 0
 
 
 class RunStatus(IntEnum):
-    """Where a run of an action is. It is also pending between two attempts."""
+    """The status of an action's run. Between two attempts it is `PENDING` again."""
 
     PENDING = 0
     RUNNING = 1
@@ -28,14 +28,17 @@ class RunStatus(IntEnum):
 
 
 class WorkerType(IntEnum):
-    """What a registered worker handles."""
+    """Whether a registered worker handles actions or streams."""
 
     ACTION = 0
     STREAM = 1
 
 
 class WorkerStatus(IntEnum):
-    """An idle worker had no load at its latest heartbeat; an unhealthy one sent none for 90 s."""
+    """The status of a registered worker.
+
+    `IDLE` means no load at its latest heartbeat, and `UNHEALTHY` no heartbeat for 90 s.
+    """
 
     ACTIVE = 0
     IDLE = 1
@@ -49,25 +52,30 @@ class ActionRegisterOptions:
 
     namespace: str | None = None
     timeout_ms: Duration = 30_000
-    """How long a worker holds a run without a report or a touch. 0 is no limit."""
+    """Lease duration of a run in milliseconds, which a touch renews. 0 means no limit."""
     max_retries: int = 3
-    """Attempts in all, the first included."""
+    """The total number of attempts, including the first."""
     owner: str | None = None
-    """Listings show it as the description."""
+    """Text that listings show as the action's description."""
 
 
 @dataclass
 class ActionInvokeOptions:
-    """Who gets a run, and when."""
+    """Options for `action.invoke`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        delay_ms: Milliseconds before the run may execute (default 0).
+    """
 
     namespace: str | None = None
     labels: dict[str, Any] | None = None
     """Only a worker whose metadata has all these values gets the run."""
     priority: int = 10
-    """0 to 255. The highest is taken first."""
+    """The run's priority, 0 to 255. Higher priorities run first."""
     delay_ms: Duration = 0
     idempotency_key: str | None = None
-    """The same key gives the same run, until 24 hours after its end."""
+    """Invocations with the same key return the same run, until 24 hours after it ends."""
 
 
 @dataclass
@@ -79,7 +87,14 @@ class ActionStatusOptions:
 
 @dataclass
 class ActionListOptions:
-    """Which page of actions to return."""
+    """Options for `action.list`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        limit: Maximum entries per page (default 100).
+        prefix: List only names with this prefix.
+        cursor: The previous page's cursor. Default: the first page.
+    """
 
     namespace: str | None = None
     limit: int = 100
@@ -89,7 +104,14 @@ class ActionListOptions:
 
 @dataclass
 class ActionListRunsOptions:
-    """Which page of an action's runs to return."""
+    """Options for `action.list_runs`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        limit: Maximum entries per page (default 100).
+        status: List only runs with this status.
+        cursor: The previous page's cursor. Default: the first page.
+    """
 
     namespace: str | None = None
     limit: int = 100
@@ -106,26 +128,26 @@ class ActionDeleteOptions:
 
 @dataclass
 class ActionInvokeResult:
-    """The run that an invocation has started or found."""
+    """The id of the run that `action.invoke` started, or found by its idempotency key."""
 
     run_id: str
 
 
 @dataclass
 class ActionRunStatus:
-    """A run of an action."""
+    """The status and result of an action's run. Times are Unix milliseconds."""
 
     run_id: str
     status: RunStatus
     created_at_ms: int
     attempt: int
-    """How often a worker has taken it."""
+    """The number of attempts started so far."""
     started_at_ms: int | None = None
     """When the latest attempt began."""
     completed_at_ms: int | None = None
     output: bytes | None = None
     error_message: str | None = None
-    """That of the latest failure, until the run completes."""
+    """The error of the latest failed attempt. Cleared when the run completes."""
     worker_id: str | None = None
     outcome: str | None = None
 
@@ -140,7 +162,7 @@ class ActionInfo:
     max_retries: int
     description: str | None = None
     version: int = 1
-    """How often it was registered."""
+    """The number of times that the action was registered."""
 
 
 @dataclass
@@ -161,18 +183,29 @@ class ActionListRunsResult:
 
 @dataclass
 class WorkerRegisterOptions:
-    """What a worker says about itself."""
+    """Options for `worker.register`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        concurrency: The maximum number of concurrent runs that the worker reports (default 10).
+        machine_id: The worker's machine, shown in listings.
+    """
 
     namespace: str | None = None
     concurrency: int = 10
     machine_id: str | None = None
     metadata: str | None = None
-    """If it is a JSON object, its fields are the worker's labels."""
+    """Free text. If it is a JSON object, its fields are the worker's labels."""
 
 
 @dataclass
 class WorkerAwaitOptions:
-    """How long to wait for a task: None is 30 s, and 0 not at all."""
+    """Options for `worker.await_task`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        block_ms: Milliseconds to wait for a task (default 30,000); 0 does not wait.
+    """
 
     namespace: str | None = None
     block_ms: Duration | None = None
@@ -180,7 +213,12 @@ class WorkerAwaitOptions:
 
 @dataclass
 class WorkerTouchOptions:
-    """How long the lease lasts from now on."""
+    """Options for `worker.touch`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        extend_ms: The new lease duration in milliseconds from now (default 30,000).
+    """
 
     namespace: str | None = None
     extend_ms: Duration = 30_000
@@ -188,7 +226,12 @@ class WorkerTouchOptions:
 
 @dataclass
 class WorkerCompleteOptions:
-    """The name of the outcome. The run counts as completed with any name."""
+    """Options for `worker.complete`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        outcome: The outcome's name (default "success"). The run is completed whatever the name.
+    """
 
     namespace: str | None = None
     outcome: str = "success"
@@ -196,7 +239,12 @@ class WorkerCompleteOptions:
 
 @dataclass
 class WorkerFailOptions:
-    """Whether the run is tried again, if it has attempts left."""
+    """Options for `worker.fail`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        retry: Retry the run if it has attempts left (default True).
+    """
 
     namespace: str | None = None
     retry: bool = True
@@ -204,7 +252,13 @@ class WorkerFailOptions:
 
 @dataclass
 class WorkerListOptions:
-    """Which page of workers to return."""
+    """Options for `worker.list`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        limit: Maximum entries per page (default 100).
+        cursor: The previous page's cursor. Default: the first page.
+    """
 
     namespace: str | None = None
     limit: int = 100
@@ -213,7 +267,7 @@ class WorkerListOptions:
 
 @dataclass
 class TaskAssignment:
-    """A run that a worker holds: `task_id` is its id, and `task_type` its action."""
+    """A run leased to a worker. `task_id` is the run's id, and `task_type` the action's name."""
 
     task_id: str
     task_type: str
@@ -226,7 +280,7 @@ class TaskAssignment:
 
 @dataclass
 class WorkerAwaitResult:
-    """`task` is None if none came in time."""
+    """The result of `worker.await_task`. `task` is None if the wait timed out."""
 
     task: TaskAssignment | None = None
 

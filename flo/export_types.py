@@ -8,24 +8,24 @@ PROBLEMS_MAX = 20
 
 @dataclass(frozen=True, slots=True)
 class ImportResult:
-    """Outcomes of an import; each object is counted once."""
+    """The object counts from `client.import_objects`. Each object is counted once."""
 
     written: int
     there: int
-    """Already written, by an earlier attempt, or identical to an existing object."""
+    """Objects that an earlier attempt wrote, or that are identical to existing ones."""
     existing: int
-    """Another object with the same name exists, and was kept."""
+    """Objects skipped because a different one with the same name exists."""
     left: int
-    """Skipped with the object that they belong to, such as messages of an existing queue."""
+    """Objects skipped along with their parent, such as the messages of an existing queue."""
     expired: int
-    """Their time to live had passed."""
+    """Objects skipped because their time to live had passed."""
     refused: int
-    """They contradict existing data, such as a record older than the last one of its stream."""
+    """Objects that conflict with existing data, such as a record older than its stream's last."""
     problems: tuple[str, ...] = ()
     """Descriptions of the first existing or refused objects."""
 
     @property
     def count(self) -> int:
-        """Number of all objects given."""
+        """The total number of objects passed to the import."""
         outcomes = (self.written, self.there, self.existing, self.left, self.expired, self.refused)
         return sum(outcomes)

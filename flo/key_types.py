@@ -5,10 +5,11 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class NewKey:
-    """A key that was just made. The cluster keeps only a digest, so store `key` now.
+    """A newly created API key. The cluster stores only a digest, so save `key` now.
 
-    `required` says whether clients need a key now. `unconfirmed` are the ids of the nodes that have
-    not said that they know the key.
+    Attributes:
+        required: Whether clients now need a key.
+        unconfirmed: The ids of the nodes that have not confirmed the new key.
     """
 
     name: str
@@ -19,8 +20,13 @@ class NewKey:
 
 @dataclass(frozen=True, slots=True)
 class KeyChange:
-    """`required` says whether clients need a key now. `unconfirmed` are the ids of the nodes that
-    have not said that the change is in force there: repeat the call to ask them again."""
+    """The result of `keys.remove` or `keys.require`.
+
+    Attributes:
+        required: Whether clients now need a key.
+        unconfirmed: The ids of the nodes that have not confirmed the change. Repeat the call to
+            retry them.
+    """
 
     required: bool
     unconfirmed: tuple[int, ...]
@@ -28,10 +34,13 @@ class KeyChange:
 
 @dataclass(frozen=True, slots=True)
 class KeyInfo:
-    """What a cluster knows of a key.
+    """The metadata of an API key. Times are Unix milliseconds.
 
-    `allow` is "read", "write" or "admin". `namespace` is None for all, `expires_ms` None for never.
-    `used_ms` is the last use that a running node remembers, or None.
+    Attributes:
+        allow: The permission: "read", "write" or "admin".
+        namespace: The namespace that the key can access, or None for all.
+        expires_ms: When the key expires, or None for never.
+        used_ms: The last use known to a running node, or None.
     """
 
     name: str
@@ -45,7 +54,7 @@ class KeyInfo:
 
 @dataclass(frozen=True, slots=True)
 class KeyListResult:
-    """All keys by name. `required` says whether clients need one."""
+    """All API keys, sorted by name. `required` says whether clients need a key."""
 
     keys: list[KeyInfo]
     required: bool
@@ -53,10 +62,14 @@ class KeyListResult:
 
 @dataclass(frozen=True, slots=True)
 class AuditRecord:
-    """Something that an admin did.
+    """An administrative action in the audit log. `namespace`, `name` and `detail` may be empty.
 
-    `who` is the name of a key, or words in parentheses, such as "(secret)". The request came from
-    `address`, in the protocol `door`, to `node`. `namespace`, `name` and `detail` may be empty.
+    Attributes:
+        time_ms: The time of the action, in Unix milliseconds.
+        who: The API key's name, or a description in parentheses, such as "(secret)".
+        address: The client's address.
+        door: The protocol of the request.
+        node: The id of the node that received the request.
     """
 
     time_ms: int
@@ -72,7 +85,7 @@ class AuditRecord:
 
 @dataclass(frozen=True, slots=True)
 class AuditResult:
-    """Records, the newest first. `cursor` is None on the last page."""
+    """One page of the audit log, newest first. `cursor` is None on the last page."""
 
     records: list[AuditRecord]
     cursor: bytes | None

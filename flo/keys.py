@@ -28,8 +28,9 @@ from flo.wire.messages.access import (
 
 
 class KeyOperations:
-    """`client.keys`: who may use the cluster, and what admins have done. Each call needs the
-    `admin` permission in all namespaces; docs/operate/security.md is the manual.
+    """API keys and the audit log, available as `client.keys`.
+
+    Every call requires the `admin` permission in all namespaces. See docs/operate/security.md.
 
     Example:
         print((await client.keys.list()).required)  # False
@@ -48,16 +49,24 @@ class KeyOperations:
         keep_open: bool = False,
         timeout_ms: Duration | None = None,
     ) -> NewKey:
-        """Makes a key, which only the result holds. From then on every client needs a key.
+        """Creates an API key. From then on all clients need a key, unless `keep_open` is set.
 
-        name: up to 64 letters, digits, dots, dashes and underscores.
-        allow: "read", "write" or "admin"; each includes those before it.
-        namespace: the only one that the key reaches; None is all, not the client's default.
-        expires: how long it is valid: milliseconds, a timedelta or text such as "90d".
-        keep_open: an open cluster goes on serving clients without a key, until `require`.
+        After an error whose `outcome` is "unknown", remove the name before reusing it.
 
-        Raises ConflictError if the name is taken. After an error whose outcome is unknown, remove
-        the name before you use it again.
+        Args:
+            name: Up to 64 letters, digits, dots, dashes and underscores.
+            allow: The permission: "read", "write" or "admin". Each includes the preceding ones.
+            namespace: The only namespace that the key can access. Default: all namespaces.
+            expires: The key's lifetime: milliseconds, a `timedelta`, or text such as "90d".
+                Default: no expiry.
+            keep_open: Let an open cluster keep serving clients without a key, until `require`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `NewKey`. Store its `key` now: it cannot be read again.
+
+        Raises:
+            ConflictError: The name is in use.
 
         Example:
             made = await client.keys.create("web", "write", namespace="shop", keep_open=True)
@@ -81,9 +90,18 @@ class KeyOperations:
         return NewKey(name, key, change.required, change.unconfirmed)
 
     async def remove(self, name: str, *, timeout_ms: Duration | None = None) -> KeyChange:
-        """Revokes a key, and ends its connections on all nodes but the `unconfirmed` ones.
+        """Revokes an API key, and closes the connections that use it.
 
-        May be repeated for an hour, to ask those again. Raises NotFoundError.
+        Args:
+            name: The key's name, not the key itself.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `KeyChange`. Its `unconfirmed` nodes may still accept the key: repeat the call within
+            an hour to retry them.
+
+        Raises:
+            NotFoundError: No key has this name.
 
         Example:
             await client.keys.create("report", "read", keep_open=True)
@@ -94,7 +112,14 @@ class KeyOperations:
     async def require(
         self, required: bool = True, *, timeout_ms: Duration | None = None
     ) -> KeyChange:
-        """Closes the cluster to clients without a key; with False, opens it to everybody.
+        """Sets whether clients need an API key.
+
+        Args:
+            required: True (default) rejects clients without a key; False admits everybody.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `KeyChange` with the nodes that have not confirmed the change.
 
         Example:
             print((await client.keys.require(False)).required)  # False
@@ -104,8 +129,12 @@ class KeyOperations:
     async def audit(
         self, *, limit: int = 100, cursor: bytes | None = None, timeout_ms: Duration | None = None
     ) -> AuditResult:
-        """Returns one page of the audit, the newest record first: at most `limit` (1 to 1000), from
-        the `cursor` of the page before.
+        """Returns one page of the audit log, newest record first.
+
+        Args:
+            limit: Maximum number of records, 1 to 1,000 (default 100).
+            cursor: The previous page's cursor. Default: the first page.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             for record in (await client.keys.audit(limit=20)).records:
@@ -118,7 +147,10 @@ class KeyOperations:
         return AuditResult([AuditRecord(*row) for row in page.records], page.cursor)
 
     async def list(self, *, timeout_ms: Duration | None = None) -> KeyListResult:
-        """Lists all keys by name, with their permissions; `timeout_ms` applies per 1000 keys.
+        """Lists all API keys with their permissions, sorted by name.
+
+        Args:
+            timeout_ms: Time limit per 1,000 keys in milliseconds. Default: the client's.
 
         Example:
             for each in (await client.keys.list()).keys:

@@ -5,15 +5,23 @@ from dataclasses import dataclass
 
 @dataclass
 class NamespaceConfigureOptions:
-    """`history_bytes`: how many bytes of earlier versions each key of the namespace keeps; None
-    leaves it as it is."""
+    """Settings for `namespaces.configure`.
+
+    Attributes:
+        history_bytes: The bytes of earlier versions that each key retains. Required.
+    """
 
     history_bytes: int | None = None
 
 
 @dataclass
 class NamespaceListOptions:
-    """Which namespaces to list: at most `limit` (1 to 1000), from `cursor` on."""
+    """Options for `namespaces.list`.
+
+    Attributes:
+        limit: Maximum namespaces per page, 1 to 1,000 (default 100).
+        cursor: The previous page's cursor. Default: the first page.
+    """
 
     limit: int = 100
     cursor: bytes | None = None
@@ -23,9 +31,10 @@ class NamespaceListOptions:
 class NamespaceInfo:
     """The settings of a namespace.
 
-    `history_bytes` is how much each key keeps of its earlier versions; None: the last 64 of any
-    size. `complete` is false if partitions differ, since a change has not reached all: configure
-    it again. `history_bytes` is then the largest.
+    Attributes:
+        history_bytes: The bytes of earlier versions that each key retains. None means the last 64
+            versions, of any size. If partitions differ, this is the largest value.
+        complete: False if a change has not reached all partitions: repeat `configure`.
     """
 
     name: str
@@ -35,7 +44,7 @@ class NamespaceInfo:
 
 @dataclass
 class NamespaceListResult:
-    """Namespaces in byte order. `cursor` is None on the last page."""
+    """One page from `namespaces.list`, in byte order. `cursor` is None on the last page."""
 
     namespaces: list[NamespaceInfo]
     cursor: bytes | None
@@ -63,8 +72,13 @@ class NamespaceUsage:
 
 @dataclass
 class NamespaceUsageResult:
-    """Namespaces, largest first. The sizes lack `uncounted` partitions, whose first count is still
-    in progress."""
+    """The result of `namespaces.usage`.
+
+    Attributes:
+        namespaces: The usage of each namespace, largest first.
+        uncounted: The number of partitions missing from the sizes, because their first count is
+            still in progress.
+    """
 
     namespaces: list[NamespaceUsage]
     uncounted: int

@@ -40,19 +40,29 @@ def run(
     secrets: Mapping[str, str] | None = None,
     state: object = None,
 ) -> Any:
-    """Returns the result of a run whose waits take no time. In an event loop, await it.
+    """Executes a function in memory, skipping all waiting time. In an event loop, await it.
 
-    steps: what replaces steps, compensations and called functions, by their code or name: a result,
-        an exception to raise, or a function. The others really run.
-    calls: the same for functions only, also for those that the run starts.
-    messages: what was sent to the run, by name; pairs may repeat a name.
-    events: the data of events, in the same forms. Each comes once, when a `wait_for` matches it.
-    outbox: a list that gets the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and `ctx.emit`.
-    version: `ctx.version`, for a run that an earlier version began.
-    secrets: values by name. Each function gets those that it declares.
-    state: what `current_run().state` is. Without it, the app's lifespan really runs.
+    Args:
+        function: The function under test.
+        value: The run's input.
+        steps: Mocks for steps, compensations and called functions, keyed by callable or name. Each
+            is a result, an exception to raise, or a function. Anything without a mock executes.
+        calls: Mocks for functions only, including those that the run starts.
+        messages: Messages for `ctx.receive`: a dict by name, or (name, value) pairs to repeat a
+            name.
+        events: Event data for `ctx.wait_for`, in the same forms. Each is delivered once.
+        outbox: A list that collects the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and
+            `ctx.emit`.
+        version: The value of `ctx.version`, to simulate a run that an earlier version began.
+        secrets: Secret values by name. Each function receives those that it declares.
+        state: The value of `current_run().state`. Default: the app's lifespan is executed.
 
-    Raises RunFailedError, and ValidationError if the run would wait for ever.
+    Returns:
+        The function's result.
+
+    Raises:
+        RunFailedError: The run failed.
+        ValidationError: The run would wait forever.
 
     Example:
         import flo.testing
@@ -91,7 +101,28 @@ def record(
     secrets: Mapping[str, str] | None = None,
     state: object = None,
 ) -> Any:
-    """As `run`, but returns a `Record` of the run and its steps, also if it has failed.
+    """Executes a function in memory like `run`, and records it. In an event loop, await it.
+
+    Args:
+        function: The function under test.
+        value: The run's input.
+        steps: Mocks for steps, compensations and called functions, keyed by callable or name. Each
+            is a result, an exception to raise, or a function. Anything without a mock executes.
+        calls: Mocks for functions only, including those that the run starts.
+        messages: Messages for `ctx.receive`: a dict by name, or (name, value) pairs to repeat a
+            name.
+        events: Event data for `ctx.wait_for`, in the same forms. Each is delivered once.
+        outbox: A list that collects the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and
+            `ctx.emit`.
+        version: The value of `ctx.version`, to simulate a run that an earlier version began.
+        secrets: Secret values by name. Each function receives those that it declares.
+        state: The value of `current_run().state`. Default: the app's lifespan is executed.
+
+    Returns:
+        A `Record` of the outcome and the steps, even if the run failed.
+
+    Raises:
+        ValidationError: The run would wait forever.
 
     Example:
         import flo.testing
@@ -120,11 +151,17 @@ def record(
 
 
 def check(app: App, client: object, *, progress: Callable[[int, int], object] | None = None) -> Any:
-    """Replays the open runs of the client's namespace against the app, and returns a `CheckReport`.
-    No step runs and nothing is stored; code outside of steps does run.
+    """Checks that an app's code can replay the unfinished runs in the client's namespace.
 
-    client: a connected `FloClient`, with which the call is awaited, or a `flo.sync.FloClient`.
-    progress: is called after each run, with the numbers of checked and of open runs.
+    No step executes and nothing is stored, but code outside of steps does execute.
+
+    Args:
+        app: The app to check.
+        client: A connected `FloClient` (await the call) or `flo.sync.FloClient`.
+        progress: Called after each run with the number checked and the total.
+
+    Returns:
+        A `CheckReport` that lists the incompatible runs.
 
     Example:
         import flo.testing

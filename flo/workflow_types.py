@@ -15,24 +15,32 @@ class WorkflowCreateOptions:
 
 @dataclass
 class WorkflowGetDefinitionOptions:
-    """Which definition to read."""
+    """Options for `workflow.get_definition`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+    """
 
     namespace: str | None = None
     version: str | None = None
-    """By default the one that was created last."""
+    """The definition's version. Default: the one created last."""
 
 
 @dataclass
 class WorkflowStartOptions:
-    """How a run is known, and which version it follows."""
+    """Options for `workflow.start`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+    """
 
     namespace: str | None = None
     idempotency_key: str | None = None
-    """The same key gives the same run of this workflow, as long as the run is kept."""
+    """Starts of this workflow with the same key return the same run, while it is retained."""
     run_id: str | None = None
     """A name for the run, unique in the namespace. Every call takes it in place of an id."""
     version: str | None = None
-    """By default the one that was created last."""
+    """The version of the definition to run. Default: the one created last."""
 
 
 @dataclass
@@ -58,37 +66,53 @@ class WorkflowCancelOptions:
 
 @dataclass
 class WorkflowHistoryOptions:
-    """Which events to read, oldest first."""
+    """Options for `workflow.events` and `workflow.history`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        limit: Maximum entries per page (default 100).
+    """
 
     namespace: str | None = None
     limit: int = 100
     cursor: bytes | None = None
-    """That of the page before."""
+    """The previous page's cursor."""
 
 
 @dataclass
 class WorkflowListRunsOptions:
-    """Which runs to list, newest first."""
+    """Options for `workflow.runs` and `workflow.list_runs`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        workflow_name: List only this workflow's runs.
+        limit: Maximum entries per page (default 100).
+    """
 
     namespace: str | None = None
     workflow_name: str | None = None
     status_filter: str | None = None
-    """pending, running, waiting, completed, failed, cancelled or timed_out."""
+    """The status to list: pending, running, waiting, completed, failed, cancelled or timed_out."""
     cursor: bytes | None = None
-    """That of the page before, or the id of its last run."""
+    """The previous page's cursor, or the id of its last run."""
     limit: int = 100
     search: str | None = None
-    """Text in a run's id, workflow, step, input or search attributes, in any case."""
+    """Case-insensitive text to find in a run's id, workflow, step, input or search attributes."""
 
 
 @dataclass
 class WorkflowListDefinitionsOptions:
-    """Which workflows to list, by name."""
+    """Options for `workflow.definitions` and `workflow.list_definitions`.
+
+    Attributes:
+        namespace: Overrides the client's namespace.
+        limit: Maximum entries per page (default 100).
+    """
 
     namespace: str | None = None
     limit: int = 100
     cursor: bytes | None = None
-    """That of the page before."""
+    """The previous page's cursor."""
 
 
 @dataclass
@@ -114,18 +138,18 @@ class WorkflowSyncOptions:
 
 @dataclass
 class WorkflowSyncResult:
-    """What a sync has done with a definition."""
+    """The result of `workflow.sync` for one definition."""
 
     name: str
     version: str
     description: str
     action: str
-    """created, updated or unchanged."""
+    """What happened to the workflow: created, updated or unchanged."""
 
 
 @dataclass
 class WorkflowEvent:
-    """A line of a run's history."""
+    """An entry in a workflow run's history. `timestamp` is in Unix milliseconds."""
 
     type: str
     detail: str
@@ -142,7 +166,7 @@ class WorkflowHistoryResult:
 
 @dataclass
 class WorkflowRunInfo:
-    """A run in a listing."""
+    """A run's summary, from `workflow.runs`. `created_at` is in Unix milliseconds."""
 
     run_id: str
     workflow: str
@@ -160,7 +184,7 @@ class WorkflowListRunsResult:
 
 @dataclass
 class WorkflowInfo:
-    """A workflow, with the version that was created last, and when."""
+    """A workflow's latest version, and its creation time in Unix milliseconds."""
 
     name: str
     version: str

@@ -47,7 +47,7 @@ _WAIT_MS = 30_000
 
 
 class WorkflowOperations:
-    """The operations on workflows and their runs. A `run_id` is an id, or the name of a run.
+    """Operations on YAML or JSON workflows and their runs, available as `client.workflow`.
 
     Example:
         for workflow in (await client.workflow.definitions()).definitions:
@@ -65,9 +65,16 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
     ) -> None:
-        """Makes a definition the newest of its workflow. Runs keep the one they began with.
+        """Deploys a definition as a workflow's latest. Existing runs keep their definition.
 
-        Raises BadRequestError with the first mistake.
+        Args:
+            name: The workflow's name.
+            yaml: The definition, in YAML or JSON.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries (default 60,000).
+
+        Raises:
+            BadRequestError: The definition is invalid. The message names the first error.
 
         Example:
             text = await client.workflow.get_definition("order")
@@ -85,7 +92,12 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> str | None:
-        """Returns a definition as it was created; None if there is no such workflow or version.
+        """Returns the source text of a workflow, or None if it or the version does not exist.
+
+        Args:
+            name: The workflow's name.
+            options: `version` (default: the latest) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             print(await client.workflow.get_definition("refund"))  # None
@@ -104,7 +116,14 @@ class WorkflowOperations:
     async def sync(
         self, yaml: str, options: WorkflowSyncOptions | None = None
     ) -> WorkflowSyncResult:
-        """Creates a definition unless the newest one has the same `version`.
+        """Deploys a workflow definition, unless the latest one has the same `version`.
+
+        Args:
+            yaml: The definition, in YAML or JSON.
+            options: `namespace` (default: the client's).
+
+        Returns:
+            A `WorkflowSyncResult`, whose `action` is "created", "updated" or "unchanged".
 
         Example:
             text = await client.workflow.get_definition("order")
@@ -115,7 +134,14 @@ class WorkflowOperations:
     async def sync_bytes(
         self, yaml: bytes, options: WorkflowSyncOptions | None = None
     ) -> WorkflowSyncResult:
-        """As `sync`, for the content of a file.
+        """Deploys a workflow definition from bytes, unless the latest has the same `version`.
+
+        Args:
+            yaml: The definition, in YAML or JSON.
+            options: `namespace` (default: the client's).
+
+        Returns:
+            A `WorkflowSyncResult`, whose `action` is "created", "updated" or "unchanged".
 
         Example:
             text = await client.workflow.get_definition("order")
@@ -133,7 +159,14 @@ class WorkflowOperations:
     async def sync_dir(
         self, dir_path: str | Path, options: WorkflowSyncOptions | None = None
     ) -> list[WorkflowSyncResult]:
-        """Syncs the `.yaml` and `.yml` files of a directory in the order of their names.
+        """Deploys each `.yaml` and `.yml` file of a directory with `sync`, in name order.
+
+        Args:
+            dir_path: The directory.
+            options: `namespace` (default: the client's).
+
+        Returns:
+            One `WorkflowSyncResult` per file.
 
         Example:
             for done in await client.workflow.sync_dir("."):
@@ -148,7 +181,17 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
     ) -> None:
-        """Refuses new runs, and pauses schedule and trigger; runs go on. Raises NotFoundError.
+        """Rejects new runs of a workflow, and pauses its schedule and trigger.
+
+        Existing runs continue.
+
+        Args:
+            name: The workflow's name.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries (default 60,000).
+
+        Raises:
+            NotFoundError: The workflow does not exist.
 
         Example:
             await client.workflow.disable("order")
@@ -164,7 +207,15 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
     ) -> None:
-        """Reverses `disable`. Raises NotFoundError.
+        """Re-enables a disabled workflow, with its schedule and trigger.
+
+        Args:
+            name: The workflow's name.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries (default 60,000).
+
+        Raises:
+            NotFoundError: The workflow does not exist.
 
         Example:
             await client.workflow.enable("order")
@@ -181,10 +232,21 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> str:
-        """Starts a run with JSON as its input, by default `{}`, and returns its id or name.
+        """Starts a run of a workflow.
 
-        Raises NotFoundError, ConflictError if the `run_id` is in use, and BadRequestError if the
-        workflow is disabled or requires an idempotency key.
+        Args:
+            name: The workflow's name.
+            input_data: The input as JSON text, a dict or a list. Default: `{}`.
+            options: `idempotency_key`, `run_id` (a name for the run), `version` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The run's id or name.
+
+        Raises:
+            NotFoundError: The workflow does not exist.
+            ConflictError: `run_id` is in use.
+            BadRequestError: The workflow is disabled, or requires an idempotency key.
 
         Example:
             named = WorkflowStartOptions(run_id="order-8")
@@ -212,11 +274,20 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> dict[str, Any]:
-        """Returns a run. Raises NotFoundError.
+        """Reads the status of a workflow run.
 
-        It has `run_id`, `workflow`, `version`, `status`, `current_step`, `input`, `created_at` and
-        `started_at`; and where they apply `completed_at`, `wait_signal`, `output`, `error` and
-        `search_attributes`. Input and output are bytes.
+        Args:
+            run_id: The run's id or name.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A dict with `run_id`, `workflow`, `version`, `status`, `current_step`, `input`,
+            `created_at` and `started_at`; and, where they apply, `completed_at`, `wait_signal`,
+            `output`, `error` and `search_attributes`. Input and output are bytes.
+
+        Raises:
+            NotFoundError: The run does not exist.
 
         Example:
             print((await client.workflow.status("order-7"))["workflow"])  # order
@@ -232,9 +303,19 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> dict[str, Any]:
-        """Waits for the end of a run, by default for ever, and returns its `status`.
+        """Waits for a workflow run to end.
 
-        Raises NotFoundError, and RequestTimeoutError if the run has not ended in time.
+        Args:
+            run_id: The run's id or name.
+            options: `namespace` (default: the client's).
+            timeout_ms: Maximum wait in milliseconds. Default: no limit.
+
+        Returns:
+            The same dict as `status`.
+
+        Raises:
+            NotFoundError: The run does not exist.
+            RequestTimeoutError: The run has not ended in time. It continues.
 
         Example:
             await client.workflow.signal("order-7", "approval")
@@ -258,7 +339,14 @@ class WorkflowOperations:
                 )
 
     async def id_of(self, run_id: str, options: WorkflowStatusOptions | None = None) -> str:
-        """Returns the id of a named run, as `client.runs` needs it. Raises NotFoundError.
+        """Returns the id of a named workflow run, for use with `client.runs`.
+
+        Args:
+            run_id: The run's id or name.
+            options: `namespace` (default: the client's).
+
+        Raises:
+            NotFoundError: No run has this name.
 
         Example:
             await client.runs.get(await client.workflow.id_of("order-7")).pause()
@@ -275,9 +363,18 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Sends a run a signal, which it keeps until a step waits for one of this type.
+        """Sends a signal to a run, which buffers it until a step waits for that signal type.
 
-        Raises NotFoundError, and BadRequestError if the run has ended.
+        Args:
+            run_id: The run's id or name.
+            signal_name: The signal's type.
+            data: The signal's payload. Default: none.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The run does not exist.
+            BadRequestError: The run has ended.
 
         Example:
             await client.workflow.signal("order-7", "approval", {"by": "Ada"})
@@ -297,7 +394,16 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Cancels a run and what it waits for; an ended one stays. Raises NotFoundError.
+        """Cancels a workflow run and the work that it waits for. An ended run is not changed.
+
+        Args:
+            run_id: The run's id or name.
+            reason: Text to store with the cancellation.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The run does not exist.
 
         Example:
             await client.workflow.cancel("order-7", "out of stock")
@@ -316,7 +422,15 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> WorkflowHistoryResult:
-        """Returns one page of a run's history, oldest first. Raises NotFoundError.
+        """Returns one page of a workflow run's history, oldest first.
+
+        Args:
+            run_id: The run's id or name.
+            options: `limit` (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The run does not exist.
 
         Example:
             for event in (await client.workflow.events("order-7")).events:
@@ -332,8 +446,14 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> WorkflowListRunsResult:
-        """Returns one page of runs, newest first. With a filter it may be short or empty although
-        more follow.
+        """Lists one page of workflow runs, newest first.
+
+        With a filter, a page may be short or empty although more follow.
+
+        Args:
+            options: The filters `workflow_name`, `status_filter` and `search`; also `limit`
+                (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             failed = WorkflowListRunsOptions(status_filter="failed")
@@ -352,7 +472,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> WorkflowListDefinitionsResult:
-        """Returns one page of the workflows by name.
+        """Lists one page of workflows, sorted by name.
+
+        Args:
+            options: `limit` (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             print((await client.workflow.definitions()).definitions[0].name)  # order
@@ -371,7 +495,15 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bytes:
-        """As `events`, but encoded as the official SDK returns it; empty for an unknown run.
+        """Reads one page of a run's history in the official SDK's binary format.
+
+        Args:
+            run_id: The run's id or name.
+            options: `limit` (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The encoded page, or empty bytes for an unknown run. `events` returns it decoded.
 
         Example:
             encoded = await client.workflow.history("order-7")
@@ -387,7 +519,15 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bytes:
-        """As `runs`, but encoded as the official SDK returns it.
+        """Lists one page of workflow runs in the official SDK's binary format.
+
+        Args:
+            options: The filters `workflow_name`, `status_filter` and `search`; also `limit`
+                (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The encoded page. `runs` returns it decoded.
 
         Example:
             encoded = await client.workflow.list_runs()
@@ -400,7 +540,14 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bytes:
-        """As `definitions`, but encoded as the official SDK returns it.
+        """Lists one page of workflows in the official SDK's binary format.
+
+        Args:
+            options: `limit` (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            The encoded page. `definitions` returns it decoded.
 
         Example:
             encoded = await client.workflow.list_definitions()

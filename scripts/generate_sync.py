@@ -13,7 +13,6 @@ import re
 import subprocess
 import sys
 from dataclasses import dataclass, field
-from itertools import dropwhile
 from pathlib import Path
 from typing import TypeAlias
 
@@ -501,7 +500,7 @@ def _methods_in(source: str) -> list[Function]:
 
 
 def _context_method(method: Function) -> str:
-    """Its docstring has the first paragraph and the example of the asynchronous one."""
+    """The blocking twin of a method of the context, with the same docstring."""
     decorators = [ast.unparse(each) for each in method.decorator_list]
     if decorators not in ([], ["overload"], ["property"]) or method.returns is None:
         raise GenerateError(f"Context.{method.name}: unknown kind of signature")
@@ -520,8 +519,7 @@ def _context_method(method: Function) -> str:
         call = f"self._ask({request})"
     if returned == "'Context'":
         call = f"Context({call})"
-    summary, *rest = _rewritten(ast.get_docstring(method) or "").split("\n\n")
-    doc = _doc("\n\n".join([summary, *dropwhile(lambda part: "Example:" not in part, rest)]), 2)
+    doc = _doc(_rewritten(ast.get_docstring(method) or ""), 2)
     return f"{head}\n{doc}\n        {'' if returned in ('None', 'NoReturn') else 'return '}{call}"
 
 

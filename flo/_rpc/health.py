@@ -5,12 +5,15 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class NodeHealth:
-    """The connection to one node.
+    """The state of the client's connection to one node.
 
-    `connected_for_s` is None while it is not connected. Then `last_error` is the reason, `failures`
-    the number of failed attempts in a row, and `retry_in_s` the backoff before the next, which a
-    waiting program cuts short. `unanswered` counts requests without an answer, including those of
-    cancelled calls. `round_trip_ms` is the time of the latest ping, or of opening the connection.
+    Attributes:
+        connected_for_s: The connection's age in seconds, or None while disconnected.
+        unanswered: Requests without a response, including those of cancelled calls.
+        round_trip_ms: The duration of the latest ping, or of opening the connection.
+        failures: Consecutive failed connection attempts.
+        last_error: Why the node is disconnected.
+        retry_in_s: Seconds until the next connection attempt. A waiting call shortens it.
     """
 
     endpoint: str
@@ -23,18 +26,22 @@ class NodeHealth:
 
     @property
     def connected(self) -> bool:
-        """Whether requests can be sent to it now."""
+        """Whether the node is connected now."""
         return self.connected_for_s is not None
 
 
 @dataclass(frozen=True, slots=True)
 class ClientHealth:
-    """All nodes that the client knows, and its calls.
+    """A snapshot of a client's connections and calls, from `client.health`.
 
-    For `leaders_known` of `partitions`, the client knows the leader's address; it sends other
-    requests to any node. `calls_in_flight` are running; `calls_waiting`, beyond `in_flight_max`,
-    are queued. `cluster_identity` is that of the cluster that the client keeps to, None while the
-    nodes tell none.
+    Attributes:
+        nodes: All nodes that the client knows.
+        leaders_known: The number of partitions whose leader's address is known. Requests for the
+            others go to any node.
+        calls_in_flight: The number of calls in progress.
+        calls_waiting: The number of calls queued because of `in_flight_max`.
+        cluster_identity: The identity of the cluster that the client is pinned to, or None if the
+            nodes report none.
     """
 
     nodes: tuple[NodeHealth, ...]

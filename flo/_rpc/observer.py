@@ -12,12 +12,14 @@ _logger = logging.getLogger("flo")
 
 @dataclass(frozen=True, slots=True)
 class CallFinished:
-    """A call returned or raised.
+    """An observer event: a client call returned or raised.
 
-    `operation` is its name, such as "kv.put". `partition` is None for calls with none or several,
-    `endpoint` is the node of the latest try, None if there was none. With `outcome` "ok" there is
-    no `error`; reading a missing key is also "ok". For a cancelled call, `error` is the
-    CancelledError.
+    Attributes:
+        operation: The call's name, such as "kv.put".
+        partition: None if the call involved no partition, or several.
+        endpoint: The node of the latest attempt, or None if there was none.
+        outcome: "ok", which includes reading a missing key, or else the error's outcome.
+        error: None if "ok". For a cancelled call, the CancelledError.
     """
 
     operation: str
@@ -32,7 +34,7 @@ class CallFinished:
 
 @dataclass(frozen=True, slots=True)
 class CallRetried:
-    """A call will be retried after `pause_ms`; `cause` is why the last try failed."""
+    """An observer event: an attempt failed with `cause`, and is retried after `pause_ms`."""
 
     operation: str
     partition: int | None

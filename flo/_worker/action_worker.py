@@ -22,9 +22,10 @@ _H = TypeVar("_H", bound=ActionHandler)
 
 
 class ActionWorker(BaseWorker):
-    """A worker of actions, from `client.new_action_worker`. It uses the client's connections.
+    """A worker that executes actions, from `client.new_action_worker`.
 
-    It registers its actions and itself when it starts, and ends after `stop` or a drain.
+    It shares the client's connections, registers itself and its actions when it starts, and ends
+    after `stop` or a drain.
 
     Example:
         worker = client.new_action_worker()
@@ -50,7 +51,11 @@ class ActionWorker(BaseWorker):
         auto_touch: bool = False,
         labels: dict[str, Any] | None = None,
     ) -> None:
-        """See `FloClient.new_action_worker`. Raises ValidationError."""
+        """Creates a worker on `parent_client`, with the arguments of `FloClient.new_action_worker`.
+
+        Raises:
+            ValidationError: An argument is invalid.
+        """
         super().__init__()
         worker_id = worker_id or f"{socket.gethostname()}-{secrets.token_hex(4)}"
         name_of(worker_id, "worker id")
@@ -62,7 +67,11 @@ class ActionWorker(BaseWorker):
         self._actions: dict[str, Action] = {}
 
     def action(self, name: str, options: ActionRegisterOptions | None = None) -> Callable[[_H], _H]:
-        """`register_action` as a decorator.
+        """Returns a decorator that adds an action's handler, as `register_action` does.
+
+        Args:
+            name: The action's name, in the client's namespace.
+            options: The action's lease duration, attempt limit and description.
 
         Example:
             worker = client.new_action_worker()
@@ -81,8 +90,15 @@ class ActionWorker(BaseWorker):
     def register_action(
         self, name: str, handler: ActionHandler, options: ActionRegisterOptions | None = None
     ) -> None:
-        """Adds the handler of an action in the client's namespace, for the next start. Raises
-        ValueError if the action has one.
+        """Adds an action's handler, which takes effect when the worker next starts.
+
+        Args:
+            name: The action's name, in the client's namespace.
+            handler: An async function that takes an `ActionContext` and returns the result.
+            options: The action's lease duration, attempt limit and description.
+
+        Raises:
+            ValueError: This worker already has a handler for the action.
 
         Example:
             async def shout(ctx: ActionContext) -> bytes:

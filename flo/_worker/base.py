@@ -29,12 +29,12 @@ class BaseWorker:
         self._ended.set()
 
     async def run(self) -> None:
-        """As `start`, and SIGTERM and Ctrl-C stop the worker: the main program of a worker process.
+        """Runs the worker until `stop`, SIGTERM or Ctrl-C. Use it as a worker process's main call.
 
-        After the first signal it takes nothing more, gives back at once what no handler has begun,
-        and returns when the running handlers have ended. A second signal ends the process at once.
-        Signals for which the program has its own handler are left to that; so are all of them
-        outside of the main thread.
+        After the first signal, the worker stops fetching, releases work that no handler has
+        started, and waits for the running handlers. A second signal ends the process at once.
+        Signals are handled only in the main thread, and only if the program has no handler of its
+        own. Raises the same errors as `start`.
 
         Example:
             async def handle(ctx: QueueContext) -> None:
@@ -57,10 +57,14 @@ class BaseWorker:
             await self.start()
 
     async def start(self) -> None:
-        """Works until `stop`; then waits for the running handlers.
+        """Runs the worker until `stop` is called, then waits for the running handlers.
 
-        It goes on after outages, however long. Raises permanent refusals, and NotConnectedError
-        once the client is closed.
+        The worker survives outages of any length.
+
+        Raises:
+            NotConnectedError: The client is closed.
+            ServerError: The cluster rejected the worker permanently.
+            RuntimeError: The worker is already running.
 
         Example:
             async def handle(ctx: QueueContext) -> None:
@@ -83,8 +87,10 @@ class BaseWorker:
             self._ended.set()
 
     def stop(self) -> None:
-        """Takes nothing more, and gives back what no handler has begun, which does not count as a
-        delivery. `start` returns after the running handlers.
+        """Asks the worker to stop, without waiting for it.
+
+        The worker stops fetching, and releases work that no handler has started, which does not
+        count as a delivery. `start` returns when the running handlers have finished.
 
         Example:
             async def handle(ctx: QueueContext) -> None:
@@ -98,7 +104,9 @@ class BaseWorker:
             self._crew.stop()
 
     async def close(self) -> None:
-        """Stops, and returns when `start` has; at once in a handler, which that waits for.
+        """Stops the worker, and waits until `start` has returned.
+
+        Called from one of the worker's own handlers, it does not wait.
 
         Example:
             async def handle(ctx: QueueContext) -> None:

@@ -59,7 +59,9 @@ _Lifespan: TypeAlias = Callable[
 
 
 class Function(Generic[In, Out]):
-    """A function of an app, with the types of its input and result. Calling it runs its code here.
+    """A function registered with `@app.function`, generic in its input and result types.
+
+    Pass it to `client.start` to create a run. Calling it directly executes its code locally.
 
     Example:
         @App(edition=2).function
@@ -297,15 +299,7 @@ def _with_defaults_of_edition(method: Callable[..., object]) -> _Decorator:
 
 
 class App:
-    """A set of functions. A worker warns when runs wait for a function that its code lacks and that
-    an app of the same `name` has defined.
-
-    `edition=2` selects the rules and defaults that are safe through deploys and outages, and is
-    what new programs should use. Edition 1 keeps those that older programs rely on.
-
-    middleware: as for `add_middleware`; the first is outermost.
-    lifespan: returns a context manager, async or blocking, that a worker enters before its first
-        run and leaves after its last. Its value is `flo.current_run().state`.
+    """A set of functions and projections that a worker serves.
 
     Example:
         app = App("shop", edition=2)
@@ -323,6 +317,20 @@ class App:
         middleware: "Iterable[Middleware]" = (),
         lifespan: _Lifespan | None = None,
     ) -> None:
+        """Creates an empty app.
+
+        Args:
+            name: The app's name (default "app"). A worker warns if runs wait for a function that
+                its code lacks, but that an app with this name has defined.
+            edition: Use 2 in new programs: its rules and defaults are safe across deploys and
+                outages. The default, 1, keeps those that older programs rely on.
+            middleware: Middleware for all functions, outermost first; see `add_middleware`.
+            lifespan: Returns a context manager, async or blocking, that a worker enters before its
+                first run and exits after its last. Its value is `flo.current_run().state`.
+
+        Raises:
+            ValidationError: An argument is invalid.
+        """
         name_of("app name", name)
         self.name = name
         self.edition = edition
@@ -336,19 +344,24 @@ class App:
 
     @property
     def functions(self) -> Mapping[str, Function[Any, Any]]:
-        """The functions by name."""
+        """The app's functions by name, read-only."""
         return MappingProxyType(self._functions)
 
     @property
     def projections(self) -> Mapping[str, Projection[Any]]:
-        """The projections by name."""
+        """The app's projections by name, read-only."""
         return MappingProxyType(self._projections)
 
     def add_middleware(self, middleware: "Middleware") -> None:
-        """Adds a middleware inside the earlier ones, for all functions. Raises ValidationError.
+        """Adds a middleware for all functions, nested inside those added earlier.
 
-        It gets a `Call` for each attempt of a job, step or compensation, and returns a context
-        manager, which is entered in the thread that runs the code. It cannot suppress an error.
+        Args:
+            middleware: Receives a `Call` for each attempt of a job, step or compensation, and
+                returns a context manager. That is entered in the thread that executes the code, and
+                cannot suppress an exception.
+
+        Raises:
+            ValidationError: `middleware` is async, or is not a callable with one parameter.
 
         Example:
             from contextlib import contextmanager
@@ -371,16 +384,23 @@ class App:
         name: str | None = None,
         version: int = 1,
     ) -> Callable[[Callable[..., object]], Projection[State]]:
-        """A decorator that adds a projection: code that gets all events with certain names, from
-        the first one on and in their order. Raises ValidationError.
+        """Returns a decorator that adds a projection: code that processes events in order.
 
-        on: the events; `*` in a name stands for any text.
-        initial: makes the first state. The code then takes (state, event) and returns the new
-            state, which has each event exactly once. Without it the code takes (event), at least
-            once each.
-        key: a field of the data, such as "customer.id", or "@entity": one state for each value.
-        name: by default that of the code.
-        version: a higher one builds the states anew, and workers with a lower one stand by.
+        A projection receives every matching event, starting with the oldest.
+
+        Args:
+            on: The event names. `*` in a name matches any text.
+            initial: A factory for the initial state. The code then takes (state, event) and returns
+                the new state, to which each event is applied exactly once. Without it, the code
+                takes (event), and receives each at least once.
+            key: Keep one state per value of this data field, such as "customer.id", or per entity
+                with "@entity". Default: a single state.
+            name: The projection's name. Default: the name of the decorated function.
+            version: Increase it to rebuild the states (default 1). Workers with a lower version
+                stand by.
+
+        Raises:
+            ValidationError: An argument is invalid, or the name is in use.
 
         Example:
             @App(edition=2).projection(on="order.placed", initial=int, key="customer")
@@ -437,36 +457,52 @@ class App:
         inherit_priority: bool = False,
         on_failure: Callable[..., object] | None = None,
     ) -> object:
-        """A decorator that adds a function. Times as numbers are seconds. Raises ValidationError.
+        """A decorator that adds a function to the app, with or without options.
 
-        name: by default that of the code.
-        attempts: how often the function, and each of its steps, is tried.
-        backoff: the initial backoff, which doubles up to a minute; or a pair (initial, maximum).
-        timeout: the time limit of one attempt; exceeding it fails the attempt.
-        deadline: how long a run may take with all its waits and attempts.
-        lease: when others get the runs of a dead worker; at least 5 s.
-        keep: how long an ended run stays, with its result and its key.
-        version: a worker takes no run of a higher version than its own.
-        spread: whether runs without a key go to all partitions.
-        on: events that each start a run with their data; `*` in a name stands for any text.
-        every: a cron rule, read in `timezone` (by default UTC), or the time between two runs.
-        cancel_on: events that cancel its runs; as a dict, each with a field that must match.
-        concurrency: how many runs may have begun and not ended.
-        debounce: how long a run waits for a later one to replace it; a pair adds the longest wait.
-        throttle: so many runs begin in a period, evenly spaced, such as (10, "1m").
-        key: the field of the input, such as "customer.id", by which the last three count.
-        secrets: the names of up to 64 secrets that `ctx.secrets` has.
-        keep_failed: how long a failed or timed-out run stays, if that is longer than `keep`.
-        compensate_on_cancel: whether a run that is cancelled or times out runs its compensations.
-        early_events: whether `wait_for` sees the events since the run was created.
-        overlap: whether a scheduled run starts while the previous one has not ended.
-        coalesce: whether a scheduled time is skipped while no worker has begun the previous run.
-        inherit_priority: whether the runs that it starts get its priority by default.
-        on_failure: code that gets a `flo.Failure` when a run has failed or timed out for good. It
-            runs as the function "<name>.on_failure".
+        Durations are seconds, a `timedelta`, or text such as "5m". The signature shows the defaults
+        of edition 1. Edition 2 has attempts=20, backoff=(1, "5m"), keep_failed="14d" and
+        overlap=False, and enables `compensate_on_cancel`, `early_events`, `coalesce` and
+        `inherit_priority`.
 
-        The signature has the defaults of edition 1. Those of edition 2 are attempts=20,
-        backoff=(1, "5m"), keep_failed="14d", overlap=False, and True for the other four above.
+        Args:
+            code: The decorated function. It takes an optional `ctx: Context`, and at most one
+                input.
+            name: The function's name. Default: the name of `code`.
+            attempts: Maximum attempts of the function, and of each step.
+            backoff: The first retry delay, which doubles up to a minute; or (initial, maximum).
+            timeout: Time limit of one attempt, after which it fails. Default: none.
+            deadline: Time limit of the whole run, including waits and retries. Default: none.
+            lease: Time until a dead worker's runs are reassigned; at least 5 s (default 10).
+            keep: How long an ended run is retained, with its result and idempotency key.
+            version: The code's version. A worker executes no run with a higher version than its
+                own.
+            spread: Distribute runs without an idempotency key over all partitions.
+            on: Event names that each start a run with the event's data. `*` matches any text.
+            every: A cron expression, or the interval between scheduled runs.
+            timezone: The time zone of the cron expression (default UTC).
+            cancel_on: Event names that cancel the runs, or a dict from event name to a field that
+                must match the run's input.
+            concurrency: Maximum runs that have started and not ended. Default: no limit.
+            debounce: How long a run waits for a later one to replace it; or (that time, maximum
+                wait).
+            throttle: Maximum starts per period, evenly spaced, such as (10, "1m").
+            key: An input field, such as "customer.id". `concurrency`, `debounce` and `throttle`
+                then apply to each of its values separately.
+            secrets: The names of up to 64 secrets to provide in `ctx.secrets`.
+            keep_failed: How long a failed or timed-out run is retained, if longer than `keep`.
+            compensate_on_cancel: Also run compensations when a run is cancelled or times out.
+            early_events: Let `ctx.wait_for` match all events since the run was created.
+            overlap: Start a scheduled run even if the previous one has not ended.
+            coalesce: Skip a scheduled time while no worker has started the previous run.
+            inherit_priority: Runs that this function starts default to its run's priority.
+            on_failure: Called with a `flo.Failure` when a run has permanently failed or timed out.
+                It runs as the function "<name>.on_failure".
+
+        Returns:
+            The `Function`, or a decorator if `code` is omitted.
+
+        Raises:
+            ValidationError: An option or the signature of `code` is invalid, or the name is in use.
 
         Example:
             @App(edition=2).function(attempts=5, timeout="30s")

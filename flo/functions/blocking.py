@@ -88,7 +88,7 @@ async def in_thread(replay: Replay, code: Callable[[], _T]) -> _T:
 class Context:
     """The first parameter of a durable `def` function: `flo.Context` with methods that block.
 
-    When the run falls asleep, they raise `asyncio.CancelledError`, which the code must let pass.
+    When the run is suspended, they raise `asyncio.CancelledError`, which must not be suppressed.
 
     Example:
         def welcome(ctx: Context) -> None:
@@ -101,7 +101,9 @@ class Context:
 
     @property
     def outbox(self) -> Outbox:
-        """Writes that leave with the run's next report, exactly once."""
+        """The `Outbox` for writes that execute exactly once, when the run next saves its
+        progress.
+        """
         gateway = self._wrapped._replay.host.gateway
         return Outbox(gateway, lambda letter: self._ask(lambda: self._wrapped._post(letter)))
 
@@ -115,7 +117,20 @@ class Context:
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> str:
-        """Starts a run that lives on its own, exactly once; returns its id.
+        """Starts an independent run, exactly once, when this run next saves its progress.
+
+        Args:
+            function: The function, or its name.
+            value: The new run's input.
+            key: An idempotency key. While this function's run with that key is retained, it is
+                reused.
+            delay: Seconds before the new run may execute (default 0).
+            priority: 0 to 255; higher runs first. Default: 10, or this run's with
+                `inherit_priority`.
+            labels: Only a worker with all of these labels receives the new run.
+
+        Returns:
+            The new run's id.
 
         Example:
             def welcome(ctx: Context) -> str:
@@ -126,7 +141,12 @@ class Context:
         )
 
     def send(self, run: str, name: str, value: object = None) -> None:
-        """Sends a message to the run with this id, exactly once.
+        """Sends a message to a run, exactly once. It is dropped if that run has ended.
+
+        Args:
+            run: The receiving run's id.
+            name: The message name that the receiver passes to `ctx.receive`.
+            value: The message's data.
 
         Example:
             def approve(ctx: Context) -> None:
@@ -135,7 +155,13 @@ class Context:
         self._wait(lambda: self._wrapped.send(run, name, value))
 
     def first(self, *rivals: Callable[[], _T]) -> _T:
-        """Calls each in its own thread, and returns or raises as the first that ends.
+        """Calls several functions, each in its own thread, until one finishes.
+
+        Args:
+            rivals: One or more functions without parameters.
+
+        Returns:
+            The winner's result. If the winner raised an exception, that propagates.
 
         Example:
             def ask(ctx: Context) -> str | None:
@@ -171,18 +197,20 @@ class Context:
 
     @property
     def random(self) -> Random:
-        """A generator that gives each branch the same numbers in every replay; not for secrets."""
+        """A random generator whose numbers repeat in each replay, per branch. Not for secrets."""
         return self._wrapped.random
 
     @property
     def secrets(self) -> Mapping[str, str]:
-        """The secrets that the function declares, read anew each time that a worker takes the run.
-        The run does not keep them. A name that is not declared or not set raises KeyError.
+        """The values of the secrets that the function declares with `secrets=`.
+
+        They are read each time a worker picks up the run, and are not stored with it. An undeclared
+        or unset name raises KeyError.
         """
         return self._wrapped.secrets
 
     def now(self) -> datetime:
-        """The time in UTC at which the run first came here.
+        """Returns the current time in UTC and stores it, so that replays return the same time.
 
         Example:
             def stamp(ctx: Context) -> str:
@@ -198,7 +226,14 @@ class Context:
         timeout: Duration | None = None,
         name: str | None = None,
     ) -> "Context":
-        """A context with other rules.
+        """Returns a context whose operations use different settings. None keeps a setting.
+
+        Args:
+            attempts: Maximum attempts of a step, instead of the function's.
+            backoff: A step's first retry delay in seconds, or (initial, maximum).
+            timeout: Time limit in seconds for each attempt of a step, and for the wait of `call`,
+                `receive` and `wait_for`.
+            name: The name under which a step is stored. Default: the name of its code.
 
         Example:
             def careful(ctx: Context) -> None:
@@ -215,8 +250,18 @@ class Context:
     @overload
     def step(self, code: Callable[_P, _T], /, *args: _P.args, **keywords: _P.kwargs) -> _T: ...
     def step(self, code: Callable[..., Any], /, *args: Any, **keywords: Any) -> Any:
-        """Calls `code` on this worker, a `def` in a thread, and keeps its result.
-        Raises StepError when its attempts are used up.
+        """Executes a function as a step on this worker, and stores its result for replays.
+
+        Args:
+            code: The function to call. A blocking one executes in a thread.
+            args: Positional arguments for `code`.
+            keywords: Keyword arguments for `code`.
+
+        Returns:
+            The result of `code`.
+
+        Raises:
+            StepError: The step failed, and has no attempts left.
 
         Example:
             def total(ctx: Context) -> int:
@@ -227,9 +272,15 @@ class Context:
     def compensate(
         self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
     ) -> None:
-        """Registers a compensation. If the function fails permanently, its compensations run as
-        steps in reverse order, and then the run fails. A cancel or a missed deadline runs them only
-        with `compensate_on_cancel`, the default of edition 2.
+        """Registers a compensation, which undoes earlier work if the run fails permanently.
+
+        Compensations execute as steps in reverse order, and then the run fails. A cancellation or
+        missed deadline executes them only with `compensate_on_cancel`, the default of edition 2.
+
+        Args:
+            undo: The function to call.
+            args: Positional arguments for `undo`.
+            keywords: Keyword arguments for `undo`.
 
         Example:
             def book(ctx: Context) -> None:
@@ -270,7 +321,24 @@ class Context:
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Any:
-        """Starts a run as `client.start` does, and sleeps until its result. Raises StepError.
+        """Starts a child run, and suspends this run until the child ends.
+
+        Args:
+            function: The function, or its name.
+            value: The new run's input.
+            key: An idempotency key. While this function's run with that key is retained, it is
+                reused.
+            delay: Seconds before the new run may execute (default 0).
+            priority: 0 to 255; higher runs first. Default: 10, or this run's with
+                `inherit_priority`.
+            labels: Only a worker with all of these labels receives the new run.
+
+        Returns:
+            The child's result.
+
+        Raises:
+            StepError: The child ended without a result.
+            WaitTimeoutError: The timeout set with `options` elapsed.
 
         Example:
             def welcome(ctx: Context) -> str:
@@ -291,8 +359,18 @@ class Context:
     def map(
         self, function: Function[Any, Any] | str, values: Iterable[object], *, limit: int = 100
     ) -> list[Any]:
-        """Calls a function for each value, at most `limit` (up to 1,000) at once; returns the
-        results in order. The first failure cancels the other calls, and raises StepError.
+        """Starts a child run for each value, and waits for all results.
+
+        Args:
+            function: The function, or its name.
+            values: The inputs, in a deterministic order. A set is rejected.
+            limit: Maximum concurrent child runs, 1 to 1,000 (default 100).
+
+        Returns:
+            The results, in the order of `values`.
+
+        Raises:
+            StepError: A child failed. The others are cancelled.
 
         Example:
             def welcome(ctx: Context) -> list[str]:
@@ -301,7 +379,14 @@ class Context:
         return self._wait(lambda: self._wrapped.map(function, values, limit=limit))
 
     def emit(self, name: str, data: object = None) -> str:
-        """Emits an event, exactly once, with the next report; returns its id.
+        """Publishes an event, exactly once, when this run next saves its progress.
+
+        Args:
+            name: The event's name.
+            data: The event's data, up to 512 KiB as JSON.
+
+        Returns:
+            The event's id.
 
         Example:
             def ship(ctx: Context) -> None:
@@ -310,7 +395,10 @@ class Context:
         return self._wait(lambda: self._wrapped.emit(name, data))
 
     def sleep(self, duration: Duration) -> None:
-        """Sleeps without holding a worker or a thread.
+        """Suspends the run for a duration, without occupying a worker or a thread.
+
+        Args:
+            duration: Seconds, a `timedelta`, or text such as "3d".
 
         Example:
             def later(ctx: Context) -> None:
@@ -319,7 +407,13 @@ class Context:
         self._wait(lambda: self._wrapped.sleep(duration))
 
     def sleep_until(self, when: datetime) -> None:
-        """Sleeps until a time, which must have a time zone.
+        """Suspends the run until a point in time, without occupying a worker or a thread.
+
+        Args:
+            when: A datetime with a time zone.
+
+        Raises:
+            ValidationError: `when` has no time zone.
 
         Example:
             def tonight(ctx: Context) -> None:
@@ -350,7 +444,20 @@ class Context:
         timeout: Duration | None = None,
         default: object = steps.NO_DEFAULT,
     ) -> Any:
-        """Sleeps until the run has a message of this name, and returns it as a `kind`.
+        """Suspends the run until it has a message from `Run.send` or `ctx.send`.
+
+        Args:
+            name: The message's name.
+            kind: The type to decode the data as. Default: any.
+            timeout: Maximum wait in seconds. Default: the one set with `options`, or no limit.
+            default: The value to return on timeout.
+
+        Returns:
+            The message's data, or `default`.
+
+        Raises:
+            WaitTimeoutError: The wait timed out, and there is no `default`.
+            StepError: The data does not match `kind`.
 
         Example:
             def ask(ctx: Context) -> bool:
@@ -398,7 +505,23 @@ class Context:
         timeout: Duration | None = None,
         default: object = steps.NO_DEFAULT,
     ) -> Any:
-        """Sleeps until the next event of this name, and returns its data as a `kind`.
+        """Suspends the run until the next matching event.
+
+        With the function's `early_events` option, all events since the run was created can match.
+
+        Args:
+            event: The event's name.
+            kind: The type to decode the data as. Default: any.
+            match: One field of the data and its required value, such as `{"id": 7}`.
+            timeout: Maximum wait in seconds. Default: the one set with `options`, or no limit.
+            default: The value to return on timeout.
+
+        Returns:
+            The event's data, or `default`.
+
+        Raises:
+            WaitTimeoutError: The wait timed out, and there is no `default`.
+            StepError: The data does not match `kind`.
 
         Example:
             def paid(ctx: Context, order: int) -> int:
@@ -422,8 +545,12 @@ class Context:
         self._wait(self._wrapped.checkpoint)
 
     def continue_as_new(self, value: object = None) -> NoReturn:
-        """Restarts the run with this input, without its steps and compensations. It keeps its id,
-        key, callers, deadline and unread messages. The call does not return.
+        """Restarts the run with a new input, discarding its steps and compensations.
+
+        The run keeps its id, key, callers, deadline and unread messages. The call does not return.
+
+        Args:
+            value: The new input.
 
         Example:
             def count(ctx: Context, total: int) -> None:
@@ -433,7 +560,10 @@ class Context:
         self._ask(lambda: self._wrapped.continue_as_new(value))
 
     def set_outcome(self, outcome: str) -> None:
-        """Names how the run completes, in place of `success`. A workflow branches on it.
+        """Sets the named outcome with which the run completes. A workflow can branch on it.
+
+        Args:
+            outcome: The name to use instead of "success".
 
         Example:
             def review(ctx: Context, amount: int) -> None:

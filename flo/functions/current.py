@@ -46,7 +46,7 @@ class CurrentRun:
 
     @property
     def function(self) -> str:
-        """The name of its function."""
+        """The name of the run's function."""
         return self._scope.function.name
 
     @property
@@ -61,7 +61,7 @@ class CurrentRun:
 
     @property
     def max_attempts(self) -> int:
-        """The number of the last attempt."""
+        """The attempt limit of the executing function or step."""
         return self._running.attempts
 
     @property
@@ -78,7 +78,11 @@ class CurrentRun:
 
     @property
     def state(self) -> Any:
-        """The value of the app's lifespan. Raises ValidationError if there is none."""
+        """The value that the app's `lifespan` context manager provides.
+
+        Raises:
+            ValidationError: No lifespan is active.
+        """
         state = self._scope.host.state
         if state is NOT_ENTERED:
             raise ValidationError(
@@ -89,7 +93,7 @@ class CurrentRun:
 
     @property
     def is_replaying(self) -> bool:
-        """Whether a durable function is repeating code that an earlier task has executed."""
+        """Whether a durable function is replaying code that has already executed in this run."""
         return self._running.step is None and self._scope.is_replaying
 
     @property
@@ -99,10 +103,15 @@ class CurrentRun:
         return _RunLogger(self)
 
     def set_progress(self, done: float, total: float | None = None, message: str = "") -> None:
-        """Says how far the run has come, for `RunDetails.progress`. It returns at once: the latest
-        value is stored once a second, and when the attempt ends. A replay sets nothing.
+        """Reports the run's progress, which clients read as `RunDetails.progress`.
 
-        message: its first 200 bytes are kept.
+        Returns at once. The latest value is stored once a second, and when the attempt ends. Does
+        nothing during a replay.
+
+        Args:
+            done: The amount of work completed, in any unit.
+            total: The total amount of work, if known.
+            message: A status text, truncated to 200 bytes.
 
         Example:
             @App(edition=2).function
@@ -134,7 +143,10 @@ class _RunLogger(_Adapter):
 
 
 def current_run() -> CurrentRun:
-    """The run of the calling job, durable function or step. Raises ValidationError elsewhere.
+    """Returns the run of the calling job, durable function or step.
+
+    Raises:
+        ValidationError: The caller is not executing in a run.
 
     Example:
         @App(edition=2).function
@@ -152,14 +164,16 @@ def current_run() -> CurrentRun:
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One attempt of a job or a step, as a middleware gets it."""
+    """One attempt of a job or step, as passed to a middleware."""
 
     kind: Literal["job", "step"]
-    """A compensation is a step."""
+    """Whether a job or a step is executing. A compensation counts as a step."""
     name: str
-    """That of the job's function, or of the step."""
+    """The name of the job's function, or of the step."""
     run: CurrentRun
 
 
 Middleware: TypeAlias = Callable[[Call], AbstractContextManager[object]]
-"""Returns a context manager, which is entered around the code in the thread that runs it."""
+"""A callable that takes a `Call` and returns a context manager, which wraps that attempt of a job
+or step in the thread that executes it.
+"""

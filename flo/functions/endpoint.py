@@ -52,10 +52,10 @@ class FunctionEndpoint:
         self._id = new_worker_id().encode()
 
     async def announce(self) -> None:
-        """Defines the functions in the cluster, with their triggers, schedules and this URL.
+        """Registers the app's functions, triggers and schedules in the cluster, with this URL.
 
-        From then on the engine posts their tasks, until a worker starts that has them. Higher
-        versions and other apps count as for `FunctionWorker.announce`.
+        The cluster then posts their tasks to the URL, until a worker with these functions starts.
+        Higher versions and other apps take precedence as in `FunctionWorker.announce`.
 
         Example:
             idle = App("idle", edition=2)
@@ -66,11 +66,15 @@ class FunctionEndpoint:
 
     @asynccontextmanager
     async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
-        """Registers the functions on entry, and on exit closes what the endpoint has opened.
-        In between the endpoint is in the list of workers, and so holds its definitions.
-        The app's own lifespan is entered first, and left last.
+        """Registers the functions on entry, and on exit closes what the endpoint has opened. In
+        between the endpoint is in the list of workers, and so holds its definitions. The app's own
+        lifespan is entered first, and left last.
 
-        A web server does this itself. Give it to a framework that has the endpoint as a route.
+        Meanwhile the endpoint is listed as a worker, and so owns its function definitions. The
+        app's own lifespan is entered first and exited last.
+
+        An ASGI server that serves the endpoint directly calls this itself. Pass it as the lifespan
+        of a framework that mounts the endpoint as a route.
 
         Example:
             idle = App("idle", edition=2)

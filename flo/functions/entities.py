@@ -18,8 +18,10 @@ from flo.functions.event_types import Event
 
 
 class EntityOperations:
-    """`client.entities`: things such as an order, each stored as the list of its events. The
-    events have the versions 1, 2, 3 and so on, and are also events of the namespace.
+    """Operations on event-sourced entities, available as `client.entities`.
+
+    An entity, such as an order, is stored as the list of its events. These have the versions 1, 2,
+    3 and so on, and also appear in the namespace's event log.
 
     Example:
         await client.entities.append("order-7", "order.placed", {"total": 30}, type="order")
@@ -39,15 +41,23 @@ class EntityOperations:
         key: str | None = None,
         metadata: Mapping[str, Any] | None = None,
     ) -> Appended:
-        """Appends an event, which starts functions and ends waits as an emitted one does.
+        """Appends an event to an entity. Like `emit`, this starts functions and ends waits.
 
-        type: the first event sets the entity's type, or else it is "entity".
-        expected_version: the version that the entity must have; 0 if it must be new.
-        key: a further call with this key for this entity returns the first result.
-        metadata: up to 8 KiB of JSON beside the data's 512 KiB.
+        Args:
+            entity_id: The entity's id.
+            name: The event's name.
+            data: The event's data, up to 512 KiB as JSON.
+            type: The entity's type, set by its first event (default "entity").
+            expected_version: The version that the entity must have; 0 if it must be new.
+            key: An idempotency key. Repeating it for this entity returns the first result.
+            metadata: Additional data, up to 8 KiB as JSON.
 
-        Raises ConflictError if the entity has another version, which the message tells, or is
-        deleted; and ValidationError.
+        Returns:
+            An `Appended` with the event's id and the entity's new version.
+
+        Raises:
+            ConflictError: The entity is deleted, or has another version, which the message names.
+            ValidationError: An argument is invalid.
 
         Example:
             first = await client.entities.append("cart-1", "cart.opened", expected_version=0)
@@ -68,10 +78,13 @@ class EntityOperations:
         limit: int | None = None,
         backwards: bool = False,
     ) -> AsyncGenerator[Event, None]:
-        """Gives the events that an entity has now, oldest first; none if there is no such entity.
+        """Yields an entity's existing events, oldest first; none if the entity does not exist.
 
-        start: the version of the first event to give.
-        backwards: newest first.
+        Args:
+            entity_id: The entity's id.
+            start: The version of the first event to yield.
+            limit: Maximum number of events. Default: all.
+            backwards: Yield the newest first.
 
         Example:
             await client.entities.append("cart-2", "item.added", {"sku": "tea"})
@@ -90,6 +103,9 @@ class EntityOperations:
     async def info(self, entity_id: str) -> EntityInfo | None:
         """Returns an entity's type and version; None if it has no events.
 
+        Args:
+            entity_id: The entity's id.
+
         Example:
             print(await client.entities.info("cart-0"))  # None
         """
@@ -102,10 +118,12 @@ class EntityOperations:
         prefix: str = "",
         deleted: bool = False,
     ) -> AsyncGenerator[EntityInfo, None]:
-        """Gives the entities, ordered by id.
+        """Yields the namespace's entities, sorted by id.
 
-        prefix: only those whose ids begin so; the others are not read.
-        deleted: also the deleted ones.
+        Args:
+            type: Only entities of this type.
+            prefix: Only ids with this prefix. Other entities are not scanned.
+            deleted: Include deleted entities.
 
         Example:
             async for entity in client.entities.list(type="order"):
@@ -120,9 +138,17 @@ class EntityOperations:
                     yield info
 
     async def save_snapshot(self, entity_id: str, version: int, state: object) -> None:
-        """Stores the state after the event with this version, as up to 1,000 KiB of JSON.
+        """Stores a snapshot of an entity's state.
 
-        Raises NotFoundError, ValidationError, and ConflictError if the entity is deleted.
+        Args:
+            entity_id: The entity's id.
+            version: The version of the last event that the state includes.
+            state: The state, up to 1,000 KiB as JSON.
+
+        Raises:
+            NotFoundError: The entity does not exist.
+            ConflictError: The entity is deleted.
+            ValidationError: An argument is invalid.
 
         Example:
             added = await client.entities.append("cart-3", "item.added", {"sku": "tea"})
@@ -133,7 +159,11 @@ class EntityOperations:
     async def snapshot(
         self, entity_id: str, *, at_most: int | None = None
     ) -> EntitySnapshot | None:
-        """Returns the snapshot with the highest version, or the highest up to `at_most`.
+        """Returns the entity's snapshot with the highest version, or None if there is none.
+
+        Args:
+            entity_id: The entity's id.
+            at_most: Ignore snapshots above this version.
 
         Example:
             saved = await client.entities.snapshot("cart-4")
@@ -145,10 +175,15 @@ class EntityOperations:
         return None if info is None else await _entities.snapshot(entity, info, at_most)
 
     async def delete(self, entity_id: str, *, purge: bool = False) -> bool:
-        """Closes an entity permanently with the event `$stream.deleted`, and removes its snapshots.
-        False if there is no such entity.
+        """Closes an entity permanently with the event `$stream.deleted`, and deletes its snapshots.
 
-        purge: also removes its earlier events. Their records in the namespace's log stay.
+        Args:
+            entity_id: The entity's id.
+            purge: Also delete its earlier events. Their records remain in the namespace's event
+                log.
+
+        Returns:
+            Whether the entity existed.
 
         Example:
             await client.entities.append("cart-5", "cart.opened")

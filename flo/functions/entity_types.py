@@ -6,29 +6,29 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Appended:
-    """An event that an entity has."""
+    """The result of `entities.append`: the event's id, and the entity's new version."""
 
     id: str
     version: int
-    """The version that it has given the entity."""
+    """The entity's version after this event."""
     sequence: int
-    """Its place in the namespace's log; 0 if it could not be found there."""
+    """The event's position in the namespace's event log; 0 if it was not found there."""
     runs: dict[str, str]
-    """The ids of the runs that it starts, by function."""
+    """The ids of the runs that the event starts, by function name."""
     existed: bool = False
-    """An earlier call with the same key has appended it."""
+    """Whether an earlier call with the same idempotency key appended the event."""
 
 
 @dataclass(frozen=True, slots=True)
 class EntityInfo:
-    """An entity, without its events."""
+    """The metadata of an entity, from `entities.info`. Times are Unix milliseconds."""
 
     id: str
     type: str
     version: int
-    """That of its latest event; the first has 1."""
+    """The version of the entity's latest event, starting at 1."""
     event_count: int
-    """Less than `version` only after a purge."""
+    """The number of stored events. Less than `version` only after a purge."""
     created_ms: int
     updated_ms: int
     deleted: bool = False

@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far a run has come, as its code has last said with `set_progress`."""
+    """A run's progress, as last reported with `current_run().set_progress`."""
 
     done: float
     total: float | None = None
@@ -19,7 +19,7 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """The input of an `on_failure` handler: a run that has failed for good."""
+    """The input of an `on_failure` handler: a run that has failed permanently."""
 
     run_id: str
     function: str

@@ -142,10 +142,19 @@ class _Part:
 
 
 class KVOutbox(_Part):
-    """Changes of keys, without conditions."""
+    """Unconditional key-value writes of a transactional outbox, available as `outbox.kv`."""
 
     def put(self, key: str | bytes, value: Payload, options: PutOptions | None = None) -> None:
-        """Stores a value."""
+        """Stores a value when the outbox is committed.
+
+        Args:
+            key: The key, in any partition.
+            value: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            options: `ttl_ms` and `namespace`.
+
+        Raises:
+            ValidationError: `condition` or `cas_version` is set.
+        """
         options = options_of(options, PutOptions)
         place = self._place(key, "key", options.namespace)
         post = put_with(*place, payload_of(value, "value"), options)
@@ -154,22 +163,38 @@ class KVOutbox(_Part):
         self._add(letter_of(f"kv.put {text_of(post.key)}", post).of(value))
 
     def delete(self, key: str | bytes, *, namespace: str | None = None) -> None:
-        """Deletes a key."""
+        """Deletes a key when the outbox is committed.
+
+        Args:
+            key: The key, in any partition.
+            namespace: Overrides the client's namespace.
+        """
         post = KvDelete(*self._place(key, "key", namespace))
         self._add(letter_of(f"kv.delete {text_of(post.key)}", post))
 
     def incr(self, key: str | bytes, options: KVIncrOptions | None = None) -> None:
-        """Adds to a counter. Nothing happens if the key holds something else."""
+        """Adds to a counter when the outbox is committed. Any other value is left unchanged.
+
+        Args:
+            key: The key, in any partition.
+            options: `delta` (default 1) and `namespace`.
+        """
         options = options_of(options, KVIncrOptions)
         post = KvIncr(*self._place(key, "key", options.namespace), delta_of(options.delta))
         self._add(letter_of(f"kv.incr {text_of(post.key)}", post).of(options.delta))
 
 
 class QueueOutbox(_Part):
-    """Messages for queues."""
+    """Queue writes of a transactional outbox, available as `outbox.queue`."""
 
     def enqueue(self, queue: str, payload: Payload, options: EnqueueOptions | None = None) -> None:
-        """Puts a message into a queue."""
+        """Adds a message to a queue when the outbox is committed.
+
+        Args:
+            queue: The queue's name.
+            payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            options: `priority`, `delay_ms`, `dedup_key` and `namespace`.
+        """
         options = options_of(options, EnqueueOptions)
         item = QueueItem(payload, options.priority, options.delay_ms, options.dedup_key)
         namespace, name = self._place(queue, "queue", options.namespace)
@@ -178,12 +203,18 @@ class QueueOutbox(_Part):
 
 
 class StreamOutbox(_Part):
-    """Records for streams."""
+    """Stream writes of a transactional outbox, available as `outbox.stream`."""
 
     def append(
         self, stream: str, payload: Payload, options: StreamAppendOptions | None = None
     ) -> None:
-        """Appends a record."""
+        """Appends a record to a stream when the outbox is committed.
+
+        Args:
+            stream: The stream's name.
+            payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            options: `headers`, `partition`, `partition_key` and `namespace`.
+        """
         options = options_of(options, StreamAppendOptions)
         key = options.partition_key
         post = StreamAppend(
@@ -196,7 +227,10 @@ class StreamOutbox(_Part):
 
 
 class Outbox(_Part):
-    """`txn.outbox` and `ctx.outbox`: writes for any partition, with nothing to await.
+    """A transactional outbox for writes to any partition: `txn.outbox` or `ctx.outbox`.
+
+    Its methods buffer writes, and are not awaited. The writes are committed with the transaction,
+    or when the run next saves its progress, and then execute exactly once.
 
     Example:
         async with client.kv.transaction("{order:7}") as txn:
@@ -220,7 +254,20 @@ class Outbox(_Part):
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> str:
-        """Starts a run, with the options of `client.start`; returns its id.
+        """Starts a run when the outbox is committed.
+
+        Args:
+            function: The function, or its name.
+            value: The new run's input.
+            key: An idempotency key. While this function's run with that key is retained, it is
+                reused.
+            delay: Seconds before the new run may execute (default 0).
+            priority: 0 to 255; higher runs first. Default: 10, or the calling run's with
+                `inherit_priority`.
+            labels: Only a worker with all of these labels receives the new run.
+
+        Returns:
+            The new run's id.
 
         Example:
             @App(edition=2).function

@@ -15,7 +15,10 @@ State = TypeVar("State")
 
 
 class Projection(Generic[State]):
-    """A projection of an app, with the type of its state. Calling it runs its code here.
+    """A projection registered with `@app.projection`, generic in its state type.
+
+    Pass it to `client.projections` to read its state. Calling it directly executes its code
+    locally.
 
     Example:
         @App(edition=2).projection(on="order.placed", initial=int)

@@ -6,24 +6,25 @@ from typing import Literal
 
 @dataclass(frozen=True, slots=True)
 class ProjectionInfo:
-    """Where a projection is."""
+    """The status and progress of a projection, from `projections.status`."""
 
     name: str
     mode: str
-    """managed, external or sql."""
+    """The projection's kind: managed (Flo stores its state), external (no stored state) or sql."""
     state: Literal["active", "rebuilding", "paused", "error"]
     on: tuple[str, ...]
     version: int
     has_runner: bool
-    """Whether a worker holds its lease."""
+    """Whether a worker holds the projection's lease."""
     sequence: int
-    """It has applied all its events up to here. Each node has its own for a SQL projection."""
+    """The log position up to which all events are applied. Per node for a SQL projection."""
     behind: int | None
-    """The later records of the log, also those that it will pass over. None for a SQL projection,
-    and if the key may only read."""
+    """The number of unprocessed log records, including those that do not match. None for a SQL
+    projection, or with a read-only API key.
+    """
     error: str | None
-    """Why it cannot go on."""
+    """The error that stops the projection, or None."""
     rebuild_total: int | None
-    """During a rebuild: the records that this has to read."""
+    """The number of records that the current rebuild must read, or None without a rebuild."""
     rebuild_done: int | None
     updated_ms: int

@@ -10,23 +10,23 @@ class RecordedStep:
 
     name: str
     kind: str
-    """step, call, sleep, receive, event, or undo for a compensation."""
+    """The step's type: step, call, sleep, receive, event, or undo for a compensation."""
     status: str
-    """done, failed, elapsed, abandoned or cut."""
+    """The step's status: done, failed, elapsed, abandoned or cut."""
     output: Any = None
-    """Its result, message or event data, as plain JSON."""
+    """The step's result, message or event data, as plain JSON values."""
     error: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """How a run has ended, and what it has done."""
+    """The outcome and steps of a test run, from `flo.testing.record`."""
 
     status: Literal["completed", "failed"]
     output: Any
     error: str | None
     steps: list[RecordedStep]
-    """In the order in which the run has stored them."""
+    """The run's steps, in the order in which they were stored."""
 
     @property
     def compensations(self) -> list[str]:
@@ -34,7 +34,14 @@ class Record:
         return [step.name for step in self.steps if step.kind == "undo"]
 
     def output_of(self, name: str) -> Any:
-        """The output of the first step of this name. Raises KeyError."""
+        """Returns the output of the first step with a name.
+
+        Args:
+            name: The step's name.
+
+        Raises:
+            KeyError: No step has this name.
+        """
         for step in self.steps:
             if step.name == name:
                 return step.output

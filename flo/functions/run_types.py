@@ -14,7 +14,7 @@ STATES: tuple[State, ...] = get_args(State)
 
 @dataclass(frozen=True, slots=True)
 class RunInfo:
-    """Where a run is."""
+    """The status of a run, from `Run.status` or `runs.list`. Times are Unix milliseconds."""
 
     id: str
     function: str
@@ -23,11 +23,11 @@ class RunInfo:
     version: int
     priority: int
     attempt: int
-    """How often a worker has taken it."""
+    """The number of times that a worker has picked up the run."""
     failures: int
-    """Failed attempts since its latest step."""
+    """The number of failed attempts since the run's latest step."""
     worker: str | None
-    """The present or latest holder."""
+    """The id of the worker that is executing the run, or last did."""
     created_ms: int
     taken_ms: int | None
     ended_ms: int | None
@@ -35,45 +35,47 @@ class RunInfo:
     """When a delayed run becomes ready."""
     step_count: int
     waits: int
-    """Open waits."""
+    """The number of waits that are still open."""
     messages: int
-    """Messages that no wait has taken."""
+    """The number of messages that the run has not yet read with `ctx.receive`."""
     blocked: str | None = None
-    """Why no worker could replay it so far. It is delayed, and goes on with code that can."""
+    """Why no worker could replay the run, or None. It is delayed until compatible code runs."""
     key: str | None = None
-    """The idempotency key of its start."""
+    """The idempotency key with which the run was started."""
     error: str | None = None
-    """Why it has ended without a result, or the error of its latest failed attempt. A list has
-    only the beginning of a long one."""
+    """Why the run ended without a result, or the error of its latest failed attempt. `runs.list`
+    truncates long errors.
+    """
     traceback: str | None = None
-    """Where the code raised that error. Always None in a list."""
+    """The traceback of `error`. Always None in the results of `runs.list`."""
 
     @property
     def ended(self) -> bool:
+        """Whether the run has completed, failed, been cancelled or timed out."""
         return self.state in STATES[STATES.index("completed") :]
 
 
 @dataclass(frozen=True, slots=True)
 class RunStep:
-    """A step, wait or failed try of a run."""
+    """A stored step, wait or failed attempt of a run. Times are Unix milliseconds."""
 
     number: int
     id: str
     name: str
     kind: str
-    """step, sleep, receive, event, call, try, value or post."""
+    """The step's type: step, sleep, receive, event, call, try, value or post."""
     status: str
-    """open, done, failed, elapsed, abandoned, cut or dropped."""
+    """The step's status: open, done, failed, elapsed, abandoned, cut or dropped."""
     output: bytes
     """The result, message or event, or the text of the error. While a wait for an event is open:
     what it matches, as `field=value`."""
     child: str | None
-    """The run that a call waits for."""
+    """The id of the child run that a call waits for."""
     detail: str
-    """How the child has ended."""
+    """How the child run of a call ended."""
     began_ms: int
     ended_ms: int | None
-    """While it is open: when its time is over."""
+    """When the step ended or, while it is open, when it times out."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,33 +89,34 @@ class RunNote:
 
 @dataclass(frozen=True, slots=True)
 class RunEntry:
-    """Something that has happened to a run, from `Run.history`."""
+    """An entry in a run's history, from `Run.history`. `at_ms` is in Unix milliseconds."""
 
     at_ms: int
     type: str
-    """Such as run.created, step.completed or step.patched;
-    docs/reference/limits/functions.md#run-history lists them."""
+    """The entry's type, such as run.created, step.completed or step.patched;
+    docs/reference/limits/functions.md#run-history lists all.
+    """
     summary: str
-    """One sentence for people."""
+    """A human-readable description, in one sentence."""
     significant: bool
-    """False for steps that begin or succeed, and for the lines of a workflow."""
+    """False for routine entries: steps that start or succeed, and a workflow's log lines."""
     step: int | None = None
-    """The number of the step that it is about."""
+    """The number of the step that the entry concerns, if any."""
     name: str = ""
-    """That step's name."""
+    """The name of the step that the entry concerns."""
     output: bytes | None = None
-    """The result or the error that it has brought."""
+    """The result or error that the entry records."""
     former: bytes | None = None
-    """What an edit has replaced: a result or an error."""
+    """The result or error that an edit replaced."""
     reason: str = ""
-    """Of an edit or a cancellation."""
+    """The reason supplied with an edit or a cancellation."""
     by: str = ""
     """The name of the API key with which an edit was made over HTTP."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunDetails:
-    """Everything that is kept of a run."""
+    """A run with its input, result, steps and notes, from `Run.details`."""
 
     status: RunInfo
     input: bytes
@@ -121,50 +124,50 @@ class RunDetails:
     """The result of a completed run."""
     outcome: str
     error: str | None
-    """Why it has ended without a result; else the error of its latest failed attempt."""
+    """Why the run ended without a result, or the error of its latest failed attempt."""
     labels: tuple[str, ...]
-    """Each is `key=value`, with the value as JSON."""
+    """The run's labels, each as `key=value` with the value as JSON."""
     parent: str | None
     steps: tuple[RunStep, ...]
     notes: tuple[RunNote, ...]
     progress: Progress | None = None
-    """The latest that its code has set. Its past values are not kept."""
+    """The latest value from `set_progress`. Earlier values are not stored."""
 
 
 @dataclass(frozen=True, slots=True)
 class BulkResult:
-    """What `client.runs.retry` or `client.runs.cancel` has done."""
+    """The counts from `runs.retry`, `runs.cancel` or `runs.delete`."""
 
     matched: int
-    """The runs that match the filter."""
+    """The number of runs that match the filter."""
     changed: int
-    """Those that were retried or cancelled; 0 in a dry run."""
+    """The number of runs retried, cancelled or deleted; 0 in a dry run."""
     skipped: int
-    """Those that were left as they are, such as a run whose state has changed meanwhile."""
+    """The number of matching runs left unchanged, such as those whose state changed meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
 class FunctionInfo:
-    """A function that the cluster knows."""
+    """A function or action registered in the cluster, from `runs.functions`."""
 
     name: str
     app: str | None
-    """None for an action."""
+    """The name of the function's app, or None for an action."""
     deleted: bool
-    """It is listed only because it still has runs."""
+    """Whether the function was deleted, and is listed only because it still has runs."""
     attempts: int
     counts: dict[State, int]
-    """Its runs by state."""
+    """The number of the function's runs in each state."""
     wanted_version: int
-    """The highest version among its ready runs."""
+    """The highest version among the function's ready runs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Emitted:
-    """An event that the cluster has stored."""
+    """The result of `client.emit`: the stored event's id, and the runs that it starts."""
 
     id: str
     runs: dict[str, str]
-    """The ids of the runs that it starts, by the names of their functions."""
+    """The ids of the runs that the event starts, by function name."""
     existed: bool = False
-    """Whether an earlier event had its key. Then `id` and `runs` are those of that event."""
+    """Whether an earlier event had the same key. If so, `id` and `runs` describe that event."""

@@ -35,7 +35,7 @@ class ScheduleOperations:
         self._gateway = Gateway(caller, namespace)
 
     async def list(self) -> builtins.list[ScheduleInfo]:
-        """Lists the schedules by the names of their functions.
+        """Lists the schedules, sorted by function name.
 
         Example:
             for schedule in await client.schedules.list():
@@ -51,7 +51,16 @@ class ScheduleOperations:
         return [each for each in found if each is not None]
 
     async def pause(self, function: Function[Any, Any] | str) -> bool:
-        """Skips all scheduled times until `resume`, also across deploys. False if already paused.
+        """Pauses a schedule: all scheduled times are skipped until `resume`, even across deploys.
+
+        Args:
+            function: The function, its name, or `@workflow/<name>`.
+
+        Returns:
+            False if it was already paused.
+
+        Raises:
+            NotFoundError: The function has no schedule.
 
         Example:
             for schedule in await client.schedules.list():
@@ -60,7 +69,16 @@ class ScheduleOperations:
         return await self._change(function, lambda old: old._replace(held=True))
 
     async def resume(self, function: Function[Any, Any] | str) -> bool:
-        """Continues at the next scheduled time. False if the schedule was not paused.
+        """Resumes a paused schedule at its next scheduled time.
+
+        Args:
+            function: The function, its name, or `@workflow/<name>`.
+
+        Returns:
+            False if it was not paused.
+
+        Raises:
+            NotFoundError: The function has no schedule.
 
         Example:
             for schedule in await client.schedules.list():
@@ -70,6 +88,15 @@ class ScheduleOperations:
 
     async def run(self, function: Function[Any, Any] | str) -> Run[Any]:
         """Starts a run with the schedule's input now, even if paused or at `max_concurrent`.
+
+        Args:
+            function: The function, its name, or `@workflow/<name>`.
+
+        Returns:
+            The new run's handle.
+
+        Raises:
+            NotFoundError: The function has no schedule.
 
         Example:
             for schedule in await client.schedules.list():
@@ -83,8 +110,13 @@ class ScheduleOperations:
         return Run(gateway, body.run, UNKNOWN)
 
     async def delete(self, function: Function[Any, Any] | str) -> None:
-        """Removes a schedule whose code is gone. A worker that still has it sets it again when it
-        starts.
+        """Deletes a schedule. A worker whose code still declares it recreates it on startup.
+
+        Args:
+            function: The function, its name, or `@workflow/<name>`.
+
+        Raises:
+            NotFoundError: The function has no schedule.
 
         Example:
             for schedule in await client.schedules.list():

@@ -21,13 +21,18 @@ class SecretOperations:
         self._gateway = Gateway(caller, namespace)
 
     async def set(self, name: str, value: str, *, description: str | None = None) -> SecretInfo:
-        """Creates a secret, or replaces its value. Tasks that begin later get the new one.
+        """Creates a secret, or replaces its value for runs that workers pick up later.
 
-        name: up to 128 ASCII letters, digits, `_` and `-`, with single dots between them.
-        value: text of up to 64 KiB.
-        description: up to 1 KiB, not encrypted; without it the old one stays.
+        Args:
+            name: Up to 128 ASCII letters, digits, `_` and `-`, with single dots between them.
+            value: Text of up to 64 KiB.
+            description: Up to 1 KiB, not encrypted. Default: keep the current description.
 
-        Raises ValidationError.
+        Returns:
+            The secret's metadata, with its new `revision`.
+
+        Raises:
+            ValidationError: An argument is invalid.
 
         Example:
             info = await client.secrets.set("MAIL_TOKEN", "t0ken", description="for the newsletter")
@@ -45,7 +50,13 @@ class SecretOperations:
         return await _secrets.listing(self._gateway)
 
     async def delete(self, name: str) -> bool:
-        """Deletes a secret. False if there was none.
+        """Deletes a secret.
+
+        Args:
+            name: The secret's name.
+
+        Returns:
+            Whether the secret existed.
 
         Example:
             print(await client.secrets.delete("OLD_TOKEN"))  # False

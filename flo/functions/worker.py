@@ -73,15 +73,19 @@ class FunctionWorker(BaseWorker):
 
     @property
     def id(self) -> str:
-        """Its name in listings."""
+        """The worker's name in listings."""
         return self._id.decode()
 
     async def announce(self) -> None:
-        """Defines the functions and projections in the cluster, with triggers and schedules.
+        """Registers the app's functions, projections, triggers and schedules in the cluster.
 
-        A starting worker does this too. Call it to be sure that the next event starts them.
-        A function keeps its stored definition while a live worker has a higher version of it, or
-        belongs to another app. With edition 2 the latter raises ConflictError, as `start` does.
+        Starting the worker does this too. Call it first to ensure that the next event starts runs.
+        A function's stored definition is not replaced while a live worker serves it in a higher
+        version, or from another app.
+
+        Raises:
+            ConflictError: In edition 2, a live worker of another app serves one of the functions.
+                `start` raises this too.
 
         Example:
             await client.new_worker(app).announce()

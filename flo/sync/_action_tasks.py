@@ -23,7 +23,9 @@ from flo.sync._runner import Runner
 
 
 class WorkerOperations:
-    """The operations that an `ActionWorker` consists of, and those to list and drain workers.
+    """Lists and drains workers, and has the low-level calls that `ActionWorker` uses.
+
+    Available as `client.worker`.
 
     Example:
         for each in (client.worker.list()).workers:
@@ -44,6 +46,12 @@ class WorkerOperations:
     ) -> None:
         """Registers a worker, or replaces its registration, which also ends a drain.
 
+        Args:
+            worker_id: The worker's unique name.
+            task_types: The names of the actions that the worker handles.
+            options: `concurrency` (default 10), `machine_id`, `metadata` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
         Example:
             gpu = WorkerRegisterOptions(metadata='{"gpu": true}')
             client.worker.register("w1", ["resize"], gpu)
@@ -60,8 +68,19 @@ class WorkerOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> WorkerStatus:
-        """Keeps a worker healthy for 90 s, and returns ACTIVE or DRAINING. Raises NotFoundError
-        if the worker must register again.
+        """Sends a heartbeat, which keeps a worker healthy for 90 s.
+
+        Args:
+            worker_id: The worker's unique name.
+            current_load: The number of runs in progress (default 0).
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            `WorkerStatus.ACTIVE` or `WorkerStatus.DRAINING`.
+
+        Raises:
+            NotFoundError: The worker must register again.
 
         Example:
             client.worker.register("w1", ["resize"])
@@ -74,7 +93,15 @@ class WorkerOperations:
     def drain(
         self, worker_id: str, namespace: str | None = None, *, timeout_ms: Duration | None = None
     ) -> None:
-        """Lets a worker finish its runs, and get no new ones. Raises NotFoundError.
+        """Drains a worker: it finishes its runs, and receives no new ones.
+
+        Args:
+            worker_id: The worker's unique name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The worker is not registered.
 
         Example:
             client.worker.register("old", ["resize"])
@@ -85,7 +112,12 @@ class WorkerOperations:
     def deregister(
         self, worker_id: str, namespace: str | None = None, *, timeout_ms: Duration | None = None
     ) -> None:
-        """Removes a registration, if there is one. The worker keeps its leases.
+        """Removes a worker's registration, if any. The worker keeps its leases.
+
+        Args:
+            worker_id: The worker's unique name.
+            namespace: Overrides the client's namespace.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             client.worker.deregister("w1")
@@ -100,8 +132,19 @@ class WorkerOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> WorkerAwaitResult:
-        """Leases the next run of any of these actions. Raises BadRequestError if the worker is
-        draining or unhealthy.
+        """Waits for the next run of any of the named actions, and leases it to the worker.
+
+        Args:
+            worker_id: The worker's unique name.
+            task_types: The names of the actions that the worker handles.
+            options: `block_ms` (maximum wait, default 30,000) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            A `WorkerAwaitResult` with the assignment, which is None if the wait timed out.
+
+        Raises:
+            BadRequestError: The worker is draining or unhealthy.
 
         Example:
             found = client.worker.await_task("w1", ["crop"], WorkerAwaitOptions(block_ms=0))
@@ -120,7 +163,17 @@ class WorkerOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Renews a lease. Raises ConflictError if the worker no longer holds the run.
+        """Extends a worker's lease on a run.
+
+        Args:
+            worker_id: The worker's unique name.
+            action_name: The name of the run's action.
+            task_id: The run's id, from its `TaskAssignment`.
+            options: `extend_ms` (lease duration from now, default 30,000) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            ConflictError: The worker no longer holds the run.
 
         Example:
             client.action.register("crop")
@@ -143,9 +196,19 @@ class WorkerOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Ends a run with its result. Raises ConflictError if the worker no longer holds it.
+        """Completes a run with its result.
 
-        A result of more than 1 MiB fails the run, and raises ValueTooLargeError.
+        Args:
+            worker_id: The worker's unique name.
+            action_name: The name of the run's action.
+            task_id: The run's id, from its `TaskAssignment`.
+            result: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            options: `outcome` (default "success") and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            ConflictError: The worker no longer holds the run.
+            ValueTooLargeError: The result exceeds 1 MiB. The run has failed.
 
         Example:
             client.action.register("crop")
@@ -169,8 +232,18 @@ class WorkerOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Ends an attempt with an error. Raises ConflictError if the worker no longer holds the
-        run.
+        """Reports that an attempt of a run has failed.
+
+        Args:
+            worker_id: The worker's unique name.
+            action_name: The name of the run's action.
+            task_id: The run's id, from its `TaskAssignment`.
+            error_message: The error to store. Long text is truncated.
+            options: `retry` (default True) and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            ConflictError: The worker no longer holds the run.
 
         Example:
             client.action.register("crop")
@@ -188,7 +261,11 @@ class WorkerOperations:
     def list(
         self, options: WorkerListOptions | None = None, *, timeout_ms: Duration | None = None
     ) -> WorkerListResult:
-        """Returns one page of the registered workers, by id.
+        """Lists one page of the registered workers, sorted by id.
+
+        Args:
+            options: `limit` (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             for each in (client.worker.list()).workers:

@@ -23,7 +23,7 @@ from flo.sync._runner import Runner
 
 
 class ActionOperations:
-    """The operations on actions and their runs.
+    """Operations on actions (named jobs for workers in any language), as `client.action`.
 
     Example:
         client.action.register("resize")
@@ -43,7 +43,14 @@ class ActionOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Creates an action, or replaces its settings, which count for runs that are taken later.
+        """Creates an action, or replaces its settings for runs that workers lease later.
+
+        Args:
+            name: The action's name.
+            action_type: Always `ActionType.USER`.
+            options: `timeout_ms` (lease duration, default 30,000), `max_retries` (total attempts,
+                default 3), `owner` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             client.action.register("resize", options=ActionRegisterOptions(max_retries=5))
@@ -58,7 +65,21 @@ class ActionOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> ActionInvokeResult:
-        """Starts a run, and returns its id. Raises NotFoundError if the action is not registered.
+        """Starts a run of an action, without waiting for its result.
+
+        Args:
+            name: The action's name.
+            input_data: Up to 1 MiB of bytes, text (sent as UTF-8), or a dict or list (sent as
+                JSON).
+            options: `labels`, `priority`, `delay_ms`, `idempotency_key` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Returns:
+            An `ActionInvokeResult` with the `run_id`.
+
+        Raises:
+            NotFoundError: The action is not registered.
+            ValueTooLargeError: The input is too large.
 
         Example:
             client.action.register("resize")
@@ -76,7 +97,15 @@ class ActionOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> ActionRunStatus:
-        """Returns a run with its output or error. Raises NotFoundError.
+        """Returns the status of an action's run, with its output or error.
+
+        Args:
+            run_id: The id from `invoke`.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The run does not exist.
 
         Example:
             client.action.register("resize")
@@ -92,8 +121,13 @@ class ActionOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> ActionListRunsResult:
-        """Returns one page of an action's runs, newest first. With a `status`, a page may be empty
-        although more follow.
+        """Lists one page of an action's runs, newest first.
+
+        Args:
+            name: The action's name.
+            options: `status`, `limit` (default 100), `cursor` and `namespace`. With a `status`
+                filter, a page may be empty although more follow.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             client.action.register("resize")
@@ -109,8 +143,17 @@ class ActionOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Deletes an action, so that it cannot be invoked. Workers still get its pending runs.
-        A function loses its trigger, schedule and endpoint too. Raises NotFoundError.
+        """Deletes an action, so that it cannot be invoked. Its pending runs still execute.
+
+        Deleting a function this way also removes its trigger, schedule and endpoint.
+
+        Args:
+            name: The action's name.
+            options: `namespace` (default: the client's).
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            NotFoundError: The action is not registered.
 
         Example:
             client.action.register("resize")
@@ -121,7 +164,11 @@ class ActionOperations:
     def list(
         self, options: ActionListOptions | None = None, *, timeout_ms: Duration | None = None
     ) -> ActionListResult:
-        """Returns one page of the actions by name. It may be short although more follow.
+        """Lists one page of actions, sorted by name. A page may be short although more follow.
+
+        Args:
+            options: `prefix`, `limit` (default 100), `cursor` and `namespace`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             for action in (client.action.list()).actions:

@@ -16,7 +16,7 @@ from flo.sync._runner import Runner
 
 
 class NamespaceOperations:
-    """The operations on whole namespaces.
+    """Settings, limits and usage of namespaces, available as `client.namespaces`.
 
     Example:
         page = client.namespaces.list()
@@ -32,9 +32,15 @@ class NamespaceOperations:
     ) -> None:
         """Changes the settings of a namespace in all partitions.
 
-        `history_bytes` bounds what each key keeps of its earlier versions; with 0 it keeps none,
-        and a deleted key nothing. Keys adapt to it with their next write. Raises UnavailableError,
-        which names them, if some partitions could not be reached: repeat the call then.
+        Args:
+            name: The namespace's name.
+            options: `history_bytes` limits the earlier versions that each key retains, from its
+                next write on. With 0, keys retain no history, and deleted keys retain nothing.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            ValidationError: `history_bytes` is missing or out of range.
+            UnavailableError: The partitions named in the message were unreachable. Repeat the call.
 
         Example:
             small = NamespaceConfigureOptions(history_bytes=0)
@@ -43,10 +49,18 @@ class NamespaceOperations:
         self._runner.run(self._wrapped.configure(name, options, timeout_ms=timeout_ms))
 
     def set_limit(self, name: str, *, max_bytes: int, timeout_ms: Duration | None = None) -> None:
-        """Limits the size of a namespace; 0 removes the limit.
+        """Sets an approximate limit on the size of a namespace.
 
-        Once it is reached, writes that add data raise RateLimitedError. The limit is approximate.
-        This needs the right `admin` in all namespaces. After an UnavailableError, repeat the call.
+        At the limit, writes that add data raise RateLimitedError. Requires the `admin` permission
+        in all namespaces.
+
+        Args:
+            name: The namespace's name.
+            max_bytes: The limit in bytes; 0 removes it.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+
+        Raises:
+            UnavailableError: Some partitions were unreachable. Repeat the call.
 
         Example:
             client.namespaces.set_limit("cache", max_bytes=10 << 30)
@@ -56,11 +70,15 @@ class NamespaceOperations:
     def usage(
         self, name: str | None = None, *, stale: bool = False, timeout_ms: Duration | None = None
     ) -> NamespaceUsageResult:
-        """Returns the size and limit of one namespace, or of all that the key may read.
+        """Returns the sizes and limits of namespaces, largest first.
 
         Nodes count in the background. The call waits up to 2 s for a count that includes all
-        earlier writes, and then returns the latest one. With `stale` it does not wait.
-        `timeout_ms` applies to each of its requests.
+        earlier writes, and then returns the latest one.
+
+        Args:
+            name: One namespace. Default: all that the API key may read.
+            stale: Return the latest count without waiting.
+            timeout_ms: Time limit of each request in milliseconds. Default: the client's.
 
         Example:
             for each in (client.namespaces.usage()).namespaces:
@@ -71,7 +89,11 @@ class NamespaceOperations:
     def list(
         self, options: NamespaceListOptions | None = None, *, timeout_ms: Duration | None = None
     ) -> NamespaceListResult:
-        """Returns one page of the namespaces that have anything, with their settings.
+        """Lists one page of the namespaces that have data or settings, with their settings.
+
+        Args:
+            options: `limit` (1 to 1,000, default 100) and `cursor`.
+            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
             for each in (client.namespaces.list()).namespaces:

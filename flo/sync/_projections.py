@@ -40,11 +40,20 @@ class ProjectionOperations:
     def get(
         self, projection: Projection[Any] | str, key: str | int | None = None, *, wait: Duration = 0
     ) -> Any:
-        """Reads a state. Before its first event that is the initial one, or None for a name.
+        """Reads the state of a projection.
 
-        key: the value by which a projection with `key=` has this state.
-        wait: how long to wait until the state has all events so far; seconds, or text as "5s".
-            Then it raises RequestTimeoutError. With 0 the state may lack the latest.
+        Args:
+            projection: The projection, or its name.
+            key: Selects the state of a projection that has `key=`.
+            wait: Maximum wait for the state to include all events so far: seconds, or text such as
+                "5s". With 0 (default), the state may lack the latest events.
+
+        Returns:
+            The state. Before the first event, the initial state, or None if `projection` is a name.
+
+        Raises:
+            RequestTimeoutError: The projection has not caught up within `wait`.
+            ValidationError: The projection stores no state, or takes no `key`.
 
         Example:
             print(client.projections.get(orders))  # 0
@@ -52,7 +61,10 @@ class ProjectionOperations:
         return self._runner.run(self._wrapped.get(projection, key, wait=wait))
 
     def states(self, projection: Projection[Any] | str) -> Iterator[tuple[str, Any]]:
-        """Yields each key with its state, in the order of the keys.
+        """Yields all (key, state) pairs of a projection, sorted by key.
+
+        Args:
+            projection: The projection, or its name.
 
         Example:
             for key, state in client.projections.states(orders):
@@ -61,7 +73,10 @@ class ProjectionOperations:
         return self._runner.iterate(self._wrapped.states(projection))
 
     def status(self, projection: Projection[Any] | str) -> ProjectionInfo:
-        """Reads how far a projection has come, and what stops it.
+        """Returns a projection's status, its progress, and any error that stops it.
+
+        Args:
+            projection: The projection, or its name.
 
         Example:
             print((client.projections.status(orders)).state)  # active
@@ -69,10 +84,16 @@ class ProjectionOperations:
         return self._runner.run(self._wrapped.status(projection))
 
     def rebuild(self, projection: Projection[Any] | str) -> ProjectionInfo:
-        """Has the workers apply all events again, to initial states; `status` shows the progress.
+        """Starts a rebuild, in which workers apply all events again to the initial states.
 
-        Reads see the new states as they grow. A projection without states repeats its effects.
-        Only Ironflow's API shows the progress of a SQL projection.
+        Reads see the partly rebuilt states. A projection without state repeats its side effects.
+        `status` shows the progress; for a SQL projection, only Ironflow's API does.
+
+        Args:
+            projection: The projection, or its name.
+
+        Returns:
+            The projection's status, without waiting for the rebuild.
 
         Example:
             print((client.projections.rebuild(orders)).name)  # orders
@@ -80,9 +101,16 @@ class ProjectionOperations:
         return self._runner.run(self._wrapped.rebuild(projection))
 
     def cancel_rebuild(self, projection: Projection[Any] | str) -> bool:
-        """Goes back to the states before the rebuild; returns False if none is in progress.
+        """Cancels a rebuild, and restores the projection's previous states.
 
-        Raises ConflictError if a new definition has begun the rebuild.
+        Args:
+            projection: The projection, or its name.
+
+        Returns:
+            False if no rebuild was in progress.
+
+        Raises:
+            ConflictError: A new definition of the projection started the rebuild.
 
         Example:
             print(client.projections.cancel_rebuild(orders))  # False
@@ -90,7 +118,13 @@ class ProjectionOperations:
         return self._runner.run(self._wrapped.cancel_rebuild(projection))
 
     def pause(self, projection: Projection[Any] | str) -> bool:
-        """Lets it apply no more events; returns False if it was paused before.
+        """Pauses a projection, so that it applies no events until `resume`.
+
+        Args:
+            projection: The projection, or its name.
+
+        Returns:
+            False if it was already paused.
 
         Example:
             print(client.projections.pause(orders))  # True
@@ -98,7 +132,13 @@ class ProjectionOperations:
         return self._runner.run(self._wrapped.pause(projection))
 
     def resume(self, projection: Projection[Any] | str) -> bool:
-        """Ends a pause; returns False if there was none.
+        """Resumes a paused projection.
+
+        Args:
+            projection: The projection, or its name.
+
+        Returns:
+            False if it was not paused.
 
         Example:
             print(client.projections.resume(orders))  # False
@@ -106,7 +146,13 @@ class ProjectionOperations:
         return self._runner.run(self._wrapped.resume(projection))
 
     def delete(self, projection: Projection[Any] | str) -> bool:
-        """Deletes it with its states; returns False if there was none. The events stay.
+        """Deletes a projection and its states. The events are not affected.
+
+        Args:
+            projection: The projection, or its name.
+
+        Returns:
+            Whether the projection existed.
 
         Example:
             print(client.projections.delete("former"))  # False

@@ -16,9 +16,9 @@ from flo.sync._runner import Runner
 
 
 class Run(Generic[Out]):
-    """A run of a function, from `client.start` or `client.runs.get`.
+    """A handle to a run of a function, from `client.start` or `client.runs.get`.
 
-    Its methods raise NotFoundError if the run does not exist, or is not kept any more.
+    Its methods raise NotFoundError if the run does not exist, or is no longer retained.
 
     Example:
         run = client.start(greet, "Ada")
@@ -31,19 +31,24 @@ class Run(Generic[Out]):
 
     @property
     def id(self) -> str:
-        """The id, with which any client of the namespace finds the run."""
+        """The run's id, which any client of the namespace can pass to `client.runs.get`."""
         return self._wrapped.id
 
     @property
     def existed(self) -> bool:
-        """Whether `client.start` found a run with its key, and so started none."""
+        """Whether `client.start` returned an existing run with the same idempotency key."""
         return self._wrapped.existed
 
     def result(self, timeout: Duration | None = None) -> Out:
-        """Waits for the end of the run, also through outages, and returns its result.
+        """Waits for the run to end, even through outages, and returns its result.
 
-        Raises RunFailedError if it has failed, was cancelled or missed its deadline, and
-        RequestTimeoutError after `timeout` (seconds, or text such as "1m"), while the run goes on.
+        Args:
+            timeout: Maximum wait: seconds, or text such as "1m". Default: no limit.
+
+        Raises:
+            RunFailedError: The run failed, was cancelled or missed its deadline.
+            RequestTimeoutError: `timeout` elapsed. The run continues.
+            ValidationError: Called in a durable function outside a step. Use `ctx.call` there.
 
         Example:
             run = client.start(greet, "Ada")
@@ -63,8 +68,11 @@ class Run(Generic[Out]):
     def details(self, at: int | datetime | None = None) -> RunDetails:
         """Reads the run with its input, result, steps and latest notes.
 
-        With `at`, a datetime or unix milliseconds, it is the run as it was then. Raises
-        NotFoundError for a time before its creation.
+        Args:
+            at: Read the run as of this past time: a datetime or Unix milliseconds. Default: now.
+
+        Raises:
+            NotFoundError: The run did not exist at that time.
 
         Example:
             run = client.start(greet, "Ada")
@@ -83,7 +91,7 @@ class Run(Generic[Out]):
         return self._runner.run(self._wrapped.history())
 
     def follow(self) -> Iterator[RunDetails]:
-        """Yields the details now and after changes, until the run has ended.
+        """Yields the run's details now and after changes, until the run has ended.
 
         Example:
             run = client.start(greet, "Ada")
@@ -93,9 +101,14 @@ class Run(Generic[Out]):
         return self._runner.iterate(self._wrapped.follow())
 
     def send(self, name: str, value: object = None) -> None:
-        """Sends a message, which the run keeps until a `ctx.receive` of this name takes it.
+        """Sends a message to the run, which buffers it until `ctx.receive` reads it.
 
-        Raises ConflictError if the run has ended.
+        Args:
+            name: The message name that the run passes to `ctx.receive`.
+            value: The message's data.
+
+        Raises:
+            ConflictError: The run has ended.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")
@@ -104,9 +117,15 @@ class Run(Generic[Out]):
         self._runner.run(self._wrapped.send(name, value))
 
     def cancel(self, reason: str = "") -> bool:
-        """Ends the run, and those that only it waits for; returns False if it had ended before.
+        """Cancels the run, and the child runs for which no other run waits.
 
         With `compensate_on_cancel` its compensations run first. A second cancel ends it at once.
+
+        Args:
+            reason: Text to store with the cancellation.
+
+        Returns:
+            False if the run had already ended, otherwise True.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")
@@ -115,12 +134,19 @@ class Run(Generic[Out]):
         return self._runner.run(self._wrapped.cancel(reason))
 
     def retry(self, from_step: int | None = None) -> bool:
-        """Runs an ended run again. Steps that succeeded stay, except those from `from_step` on.
+        """Restarts an ended run, reusing the results of its successful steps.
 
-        A failed step also stays if the code has gone on to a successful one: name it to repeat it.
-        After a rollback no step stays.
+        A failed step is also kept if a successful one followed it: pass its number to repeat it.
+        After a rollback by compensations, no step is kept.
 
-        Raises ConflictError if it has not ended, or has completed and `from_step` is None.
+        Args:
+            from_step: Repeat the step with this number, and all later ones.
+
+        Returns:
+            Whether the run was restarted.
+
+        Raises:
+            ConflictError: The run has not ended, or has completed and `from_step` is None.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")
@@ -130,7 +156,10 @@ class Run(Generic[Out]):
         return self._runner.run(self._wrapped.retry(from_step))
 
     def pause(self) -> bool:
-        """Lets no worker take the run; its waits go on. Returns False if it was paused before.
+        """Pauses the run, so that no worker picks it up. Its timers and waits continue.
+
+        Returns:
+            False if the run was already paused.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")
@@ -139,7 +168,10 @@ class Run(Generic[Out]):
         return self._runner.run(self._wrapped.pause())
 
     def resume(self) -> bool:
-        """Ends a pause, or has a blocked run tried again now; returns False if it was neither.
+        """Resumes a paused run, or retries a blocked run now.
+
+        Returns:
+            False if the run was neither paused nor blocked.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")
@@ -148,12 +180,18 @@ class Run(Generic[Out]):
         return self._runner.run(self._wrapped.resume())
 
     def patch(self, step: int | str, value: object, reason: str = "") -> None:
-        """Makes a step, given by number or name, a success with this result; a wait ends with it.
+        """Marks a step as successful with the given result. An open wait ends with that result.
 
-        The run's code gets the value at its next replay: after `resume`, `retry` or its present
-        wait. The history keeps the former result and the first 1,000 bytes of the reason.
+        The function receives the value at its next replay: after `resume`, `retry` or its current
+        wait. The history keeps the previous result.
 
-        Raises ConflictError while a worker holds the run: pause it first.
+        Args:
+            step: The step's number or name.
+            value: The step's new result.
+            reason: Text for the history, truncated to 1,000 bytes.
+
+        Raises:
+            ConflictError: A worker is executing the run. Pause it first.
 
         Example:
             for failed in client.runs.list(states=["failed"]):
@@ -166,12 +204,17 @@ class Run(Generic[Out]):
         self._runner.run(self._wrapped.patch(step, value, reason))
 
     def accept(self, step: int, reason: str = "") -> None:
-        """Accepts the stored step for which the run is blocked; its reason has the number.
+        """Unblocks a run by accepting a stored step that no longer matches the code.
 
-        Code that asks for that step with other arguments then gets its result. If the code does
-        not ask for it, the run goes on without it, and without the stored steps after it.
+        If the code calls that step with different arguments, it receives the stored result. If it
+        no longer calls the step, the run continues without it and without the later stored steps.
 
-        Raises ValidationError if no worker has found a mismatch at this step.
+        Args:
+            step: The step's number, as named in `RunInfo.blocked`.
+            reason: Text for the history.
+
+        Raises:
+            ValidationError: No worker has found a mismatch at this step.
 
         Example:
             for status in client.runs.list(states=["delayed"]):

@@ -17,7 +17,7 @@ from flo.sync._runner import Runner
 
 
 class RunOperations:
-    """`client.runs`: the runs of all functions and actions of the client's namespace.
+    """Finds and manages the runs of a namespace's functions and actions, as `client.runs`.
 
     Example:
         for status in client.runs.list(states=["failed"]):
@@ -35,7 +35,14 @@ class RunOperations:
     def get(self, run_id: str, function: None = None) -> Run[Any]: ...
 
     def get(self, run_id: str, function: Function[Any, Any] | None = None) -> Run[Any]:
-        """The handle of a run, without a request. With `function` its result has that one's type.
+        """Returns a handle to a run, without sending a request.
+
+        Args:
+            run_id: The run's id.
+            function: The run's function, to decode the result as its return type.
+
+        Raises:
+            ValidationError: `run_id` is malformed.
 
         Example:
             run = client.start(greet, "Ada")
@@ -44,7 +51,7 @@ class RunOperations:
         return Run(self._runner.call(lambda: self._wrapped.get(run_id, function)), self._runner)
 
     def functions(self) -> builtins.list[FunctionInfo]:
-        """Lists the functions and actions by name, with the numbers of their runs.
+        """Lists the functions and actions with their run counts, sorted by name.
 
         Example:
             for function in client.runs.functions():
@@ -64,16 +71,27 @@ class RunOperations:
         dry_run: bool = False,
         on_progress: Callable[[BulkResult], object] | None = None,
     ) -> BulkResult:
-        """Retries each run that matches a filter as of `list`, once, even if it fails again.
+        """Retries each run that matches all filters, once, even if it fails again.
 
-        The states are failed and timed_out by default, and may include cancelled. Without a
-        function, a run that another one has called without a key is skipped, since a retry of the
-        caller repeats the call. It is safe to interrupt the call and to repeat it.
+        Without `function`, child runs that were called without a key are skipped, since retrying
+        the parent repeats the call. It is safe to interrupt and repeat this call.
 
-        dry_run: only counts the runs.
-        on_progress: gets the counts so far after each page of 500 runs. It must not block.
+        Args:
+            function: Only runs of this function or function name.
+            states: Any of failed, timed_out and cancelled. Default: failed and timed_out.
+            key: Only runs started with this idempotency key.
+            labels: Only runs with all of these labels.
+            since: Only runs created at or after this time: a datetime or Unix milliseconds.
+            until: Only runs created before this time.
+            dry_run: Count the runs without changing them.
+            on_progress: Called with the counts so far after each page of 500 runs. It must not
+                block.
 
-        Raises ValidationError without any filter.
+        Returns:
+            The numbers of runs matched, retried and skipped.
+
+        Raises:
+            ValidationError: No filter is set.
 
         Example:
             print((client.runs.retry(states=["failed"], dry_run=True)).matched)
@@ -104,12 +122,28 @@ class RunOperations:
         dry_run: bool = False,
         on_progress: Callable[[BulkResult], object] | None = None,
     ) -> BulkResult:
-        """Cancels each unfinished run that matches a filter as of `list`.
+        """Cancels each unfinished run that matches all filters.
 
-        A run whose compensations have begun is skipped, so it is safe to interrupt the call and to
-        repeat it. `dry_run` and `on_progress` are as for `retry`.
+        Runs whose compensations have begun are skipped, so it is safe to interrupt and repeat this
+        call.
 
-        Raises ValidationError without any filter.
+        Args:
+            function: Only runs of this function or function name.
+            states: Only runs in these states.
+            key: Only runs started with this idempotency key.
+            labels: Only runs with all of these labels.
+            since: Only runs created at or after this time: a datetime or Unix milliseconds.
+            until: Only runs created before this time.
+            reason: Text to store with each cancellation.
+            dry_run: Count the runs without changing them.
+            on_progress: Called with the counts so far after each page of 500 runs. It must not
+                block.
+
+        Returns:
+            The numbers of runs matched, cancelled and skipped.
+
+        Raises:
+            ValidationError: No filter is set.
 
         Example:
             client.start(greet, "Ada", key="greeting-8", delay="1h")
@@ -141,12 +175,26 @@ class RunOperations:
         dry_run: bool = False,
         on_progress: Callable[[BulkResult], object] | None = None,
     ) -> BulkResult:
-        """Deletes each ended run that matches a filter as of `list`, before its `keep` has passed.
+        """Deletes each ended run that matches all filters, before its `keep` time has passed.
 
-        This frees its disk space, and its key can start a new run. `dry_run` and `on_progress` are
-        as for `retry`.
+        This frees the run's disk space, and lets its idempotency key start a new run.
 
-        Raises ValidationError without any filter.
+        Args:
+            function: Only runs of this function or function name.
+            states: Only runs in these states.
+            key: Only runs started with this idempotency key.
+            labels: Only runs with all of these labels.
+            since: Only runs created at or after this time: a datetime or Unix milliseconds.
+            until: Only runs created before this time.
+            dry_run: Count the runs without changing them.
+            on_progress: Called with the counts so far after each page of 500 runs. It must not
+                block.
+
+        Returns:
+            The numbers of runs matched, deleted and skipped.
+
+        Raises:
+            ValidationError: No filter is set.
 
         Example:
             run = client.start(greet, "Ada", key="greeting-9", delay="1h")
@@ -177,14 +225,19 @@ class RunOperations:
         until: int | datetime | None = None,
         limit: int = 100,
     ) -> builtins.list[RunInfo]:
-        """Lists up to `limit` runs (at most 100,000), newest first, that match all arguments.
+        """Lists the runs that match all filters, newest first.
 
-        key: the idempotency key with which the run was started.
-        labels: the run has all of these.
-        since, until: it was created at or after `since` and before `until`; each is a datetime or
-            unix milliseconds.
+        Args:
+            function: Only runs of this function or function name.
+            states: Only runs in these states.
+            key: Only runs started with this idempotency key.
+            labels: Only runs with all of these labels.
+            since: Only runs created at or after this time: a datetime or Unix milliseconds.
+            until: Only runs created before this time.
+            limit: Maximum number of runs, 1 to 100,000 (default 100).
 
-        Raises NotFoundError if the function is not defined.
+        Raises:
+            NotFoundError: The function is not defined.
 
         Example:
             client.start(greet, "Ada", key="greeting-7")

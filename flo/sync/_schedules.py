@@ -30,7 +30,16 @@ class ScheduleOperations:
         self._runner = runner
 
     def pause(self, function: Function[Any, Any] | str) -> bool:
-        """Skips all scheduled times until `resume`, also across deploys. False if already paused.
+        """Pauses a schedule: all scheduled times are skipped until `resume`, even across deploys.
+
+        Args:
+            function: The function, its name, or `@workflow/<name>`.
+
+        Returns:
+            False if it was already paused.
+
+        Raises:
+            NotFoundError: The function has no schedule.
 
         Example:
             for schedule in client.schedules.list():
@@ -39,7 +48,16 @@ class ScheduleOperations:
         return self._runner.run(self._wrapped.pause(function))
 
     def resume(self, function: Function[Any, Any] | str) -> bool:
-        """Continues at the next scheduled time. False if the schedule was not paused.
+        """Resumes a paused schedule at its next scheduled time.
+
+        Args:
+            function: The function, its name, or `@workflow/<name>`.
+
+        Returns:
+            False if it was not paused.
+
+        Raises:
+            NotFoundError: The function has no schedule.
 
         Example:
             for schedule in client.schedules.list():
@@ -50,6 +68,15 @@ class ScheduleOperations:
     def run(self, function: Function[Any, Any] | str) -> Run[Any]:
         """Starts a run with the schedule's input now, even if paused or at `max_concurrent`.
 
+        Args:
+            function: The function, its name, or `@workflow/<name>`.
+
+        Returns:
+            The new run's handle.
+
+        Raises:
+            NotFoundError: The function has no schedule.
+
         Example:
             for schedule in client.schedules.list():
                 print((client.schedules.run(schedule.function)).id)
@@ -57,8 +84,13 @@ class ScheduleOperations:
         return Run(self._runner.run(self._wrapped.run(function)), self._runner)
 
     def delete(self, function: Function[Any, Any] | str) -> None:
-        """Removes a schedule whose code is gone. A worker that still has it sets it again when it
-        starts.
+        """Deletes a schedule. A worker whose code still declares it recreates it on startup.
+
+        Args:
+            function: The function, its name, or `@workflow/<name>`.
+
+        Raises:
+            NotFoundError: The function has no schedule.
 
         Example:
             for schedule in client.schedules.list():
@@ -67,7 +99,7 @@ class ScheduleOperations:
         self._runner.run(self._wrapped.delete(function))
 
     def list(self) -> builtins.list[ScheduleInfo]:
-        """Lists the schedules by the names of their functions.
+        """Lists the schedules, sorted by function name.
 
         Example:
             for schedule in client.schedules.list():

@@ -8,10 +8,10 @@ from flo.sync._runner import Runner
 
 
 class Subscription:
-    """An endless iterator of events, for one reader at a time; `client.subscribe` makes it.
+    """An iterator of events from `client.subscribe`, for one reader at a time.
 
-    It has begun when its block is entered, and otherwise at the first read. It goes on through
-    outages, and a read that Ctrl-C ends loses nothing. The iteration ends after the block.
+    It starts when its block is entered, or else at the first read, and ends only when the block
+    exits. It survives outages, and a read interrupted by Ctrl-C loses no event.
 
     Example:
         with client.subscribe("order.*") as orders:

@@ -22,13 +22,13 @@ class FunctionWorker:
 
     @property
     def id(self) -> str:
-        """Its name in listings."""
+        """The worker's name in listings."""
         return self._wrapped.id
 
     def announce(self) -> None:
-        """Defines the functions and projections in the cluster, with triggers and schedules.
+        """Registers the app's functions, projections, triggers and schedules in the cluster.
 
-        A starting worker does this too. Call it to be sure that the next event starts them.
+        Starting the worker does this too. Call it first to ensure that the next event starts runs.
 
         Example:
             client.new_worker(app).announce()
@@ -36,7 +36,7 @@ class FunctionWorker:
         self._runner.run(self._wrapped.announce())
 
     def run(self) -> None:
-        """As `start`; in the main thread, SIGTERM and Ctrl-C stop the worker.
+        """Runs the worker until `stop` is called or, in the main thread, SIGTERM or Ctrl-C.
 
         Example:
             worker = client.new_worker(app)
@@ -47,7 +47,7 @@ class FunctionWorker:
             self._pinned.run(self._wrapped.run())
 
     def start(self) -> None:
-        """Works until `stop`; then waits for the jobs and steps that have begun.
+        """Runs the worker until `stop` is called, then waits for jobs and steps in progress.
 
         Example:
             worker = client.new_worker(app)
@@ -57,7 +57,7 @@ class FunctionWorker:
         self._pinned.run(self._wrapped.start())
 
     def stop(self) -> None:
-        """Takes nothing more. Any thread may call it.
+        """Asks the worker to stop fetching work, without waiting. Any thread may call it.
 
         Example:
             client.new_worker(app).stop()
@@ -65,7 +65,7 @@ class FunctionWorker:
         self._wrapped.stop()
 
     def close(self) -> None:
-        """Stops, and returns when `start` has.
+        """Stops the worker, and waits until `start` has returned.
 
         Example:
             client.new_worker(app).close()

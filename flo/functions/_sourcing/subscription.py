@@ -13,10 +13,10 @@ from flo.wire.messages.stream import StreamId, StreamRecord
 
 
 class Subscription:
-    """An endless iterator of events, for one reader at a time; `client.subscribe` makes it.
+    """An async iterator of events from `client.subscribe`, for one reader at a time.
 
-    It has begun when its block is entered, and otherwise at the first read. It goes on through
-    outages, and a read that is cancelled loses nothing. The iteration ends after the block.
+    It starts when its block is entered, or else at the first read, and ends only when the block
+    exits. It survives outages, and a cancelled read loses no event.
 
     Example:
         async with client.subscribe("order.*") as orders:
