@@ -35,11 +35,11 @@ class _State(Enum):
 
 
 class Node:
-    """One node of a cluster in this process, and a client that reaches it without a socket.
+    """A cluster node that runs in this process, with a client that needs no socket.
 
-    Other programs and nodes reach it over TCP, as they do a node of `flo node`. Use it from the
-    event loop it was started in, and keep that loop free: code that blocks it for half a second
-    lets the other nodes elect other leaders. A Node is started once.
+    Other programs and nodes reach it over TCP, like a `flo node`. Use it only from the event loop
+    that started it, and do not block that loop: after half a second, the other nodes can elect new
+    leaders. A Node can be started only once.
 
     Example:
         config = cluster.NodeConfig("data", listen="127.0.0.1:9100")
@@ -48,7 +48,12 @@ class Node:
     """
 
     def __init__(self, config: "NodeConfig", *, clock: "Clock | None" = None) -> None:
-        """Prepares a node; nothing is opened before `start`. `clock` is for tests."""
+        """Creates a node. Nothing is opened before `start`.
+
+        Args:
+            config: The node's settings.
+            clock: A replacement for the system clock, for tests.
+        """
         self._config = config
         self._clock = clock
         self._state = _State.NEW
@@ -79,11 +84,15 @@ class Node:
         return str(self._endpoint)
 
     async def start(self) -> None:
-        """Opens the data directory and starts to serve; does not wait for other nodes. Only a new
-        node with `join` waits until its cluster has accepted it: `asyncio.timeout` limits that.
+        """Opens the data directory and starts serving, without waiting for other nodes.
 
-        Raises StartError if the node cannot run here, NodeRemovedError if its cluster has removed
-        it, and RuntimeError if it was started before.
+        Only a new node with `join` waits until its cluster accepts it. Limit that wait with
+        `asyncio.timeout`.
+
+        Raises:
+            StartError: The node cannot start. The message names the cause and a remedy.
+            NodeRemovedError: The cluster has removed this node.
+            RuntimeError: This Node was started before.
 
         Example:
             node = cluster.Node(cluster.NodeConfig("data", listen="127.0.0.1:9100"))
@@ -135,10 +144,16 @@ class Node:
                 await self._client.close()
 
     async def ready(self, timeout_s: float = 30.0) -> None:
-        """Returns when every partition has a leader that this node can reach.
+        """Waits until every partition has a leader that this node can reach.
 
-        Calls made earlier wait on their own. Raises TimeoutError, which says what is missing, and
-        NodeFailedError.
+        This is optional: client calls wait for a leader themselves.
+
+        Args:
+            timeout_s: Maximum wait in seconds (default 30).
+
+        Raises:
+            TimeoutError: The node is not ready in time. The message says what is missing.
+            NodeFailedError: The node has failed.
 
         Example:
             await node.ready(timeout_s=60)
@@ -157,11 +172,13 @@ class Node:
             await asyncio.sleep(_READY_PAUSE_S)
 
     async def wait_failed(self) -> None:
-        """Never returns: raises NodeFailedError if the node has to stop, for example for a broken
-        disk.
+        """Waits until the node fails, for example because of a disk error. Never returns normally.
 
-        The node then closes itself, and its client's calls end with errors. Nothing that was
-        acknowledged is lost.
+        A failed node closes itself, and its client's calls raise errors. No acknowledged write is
+        lost.
+
+        Raises:
+            NodeFailedError: The node has failed.
 
         Example:
             async with asyncio.TaskGroup() as group:
@@ -173,11 +190,17 @@ class Node:
         self._raise_failure()
 
     def client(self, namespace: str | None = None) -> FloClient:
-        """A connected client of this node; cheap, as all of them share one connection.
+        """Returns a connected in-process client. This is cheap: all share one connection.
 
         It reaches the whole cluster, since the node forwards requests to the leaders. It is closed
-        with the node; closing it earlier does nothing. Raises NodeFailedError if the node had to
-        stop, and RuntimeError if it is not running.
+        with the node; closing it earlier does nothing.
+
+        Args:
+            namespace: The client's namespace (default "default").
+
+        Raises:
+            NodeFailedError: The node has failed.
+            RuntimeError: The node is not running, or runs in another event loop.
 
         Example:
             orders = node.client("orders")

@@ -52,10 +52,11 @@ _T = TypeVar("_T")
 
 
 class EmbeddedCluster:
-    """Three nodes in one background thread, on free ports, with a temporary directory.
+    """A three-node cluster for tests, on free ports and in a temporary directory.
 
-    They have their own event loop, so tests need none, and may use any kind. Call the methods from
-    any other thread; they block it.
+    Use it as a context manager. The nodes share a background thread with its own event loop, so
+    tests may use any event loop, or none. The methods block the calling thread, which can be any
+    other.
 
     Example:
         from cluster.testing import EmbeddedCluster
@@ -99,28 +100,59 @@ class EmbeddedCluster:
         return ",".join(str(config.client_address) for config in self._configs.values())
 
     def client(self, namespace: str = "default", *, timeout_ms: float = 5000) -> FloClient:
-        """A client over TCP, not yet connected: `async with cluster.client() as client`."""
+        """Returns an unconnected TCP client, for use with `async with`.
+
+        Args:
+            namespace: The client's namespace (default "default").
+            timeout_ms: The client's default time limit in milliseconds (default 5,000).
+        """
         return FloClient(self.endpoints, namespace=namespace, timeout_ms=timeout_ms)
 
     def add_node(self, zone: str = "") -> int:
-        """Starts a new node, which joins the others, and returns its id. Its replicas follow."""
+        """Starts a new node that joins the cluster. It receives replicas in the background.
+
+        Args:
+            zone: The node's zone, such as a rack. Default: none.
+
+        Returns:
+            The new node's id.
+        """
         return self._call(self._add_node(zone))
 
     def stop_node(self, node_id: int) -> None:
-        """Stops a node cleanly; it keeps its data. Does nothing if it is stopped."""
+        """Stops a node cleanly; it keeps its data. Does nothing if it is stopped.
+
+        Args:
+            node_id: 1 to 3, or an id from `add_node`.
+
+        Raises:
+            ValueError: No node has this id.
+        """
         self._check(node_id)
         self._call(self._stop_node(node_id))
 
     def start_node(self, node_id: int) -> None:
-        """Starts a stopped node again; does nothing if it is running."""
+        """Starts a stopped node again; does nothing if it is running.
+
+        Args:
+            node_id: 1 to 3, or an id from `add_node`.
+
+        Raises:
+            ValueError: No node has this id.
+        """
         self._check(node_id)
         self._call(self._start_node(node_id))
 
     def wait_ready(self, timeout_s: float = READY_TIMEOUT_S) -> None:
-        """Returns when every running node reaches the leaders of all partitions.
+        """Waits until every running node can reach the leaders of all partitions.
 
-        Clients wait for this themselves; it is for tests that inspect the nodes. Raises
-        TimeoutError.
+        Clients wait for this themselves; use it in tests that inspect the nodes.
+
+        Args:
+            timeout_s: Maximum wait in seconds (default 30).
+
+        Raises:
+            TimeoutError: A node is not ready in time.
         """
         self._call(self._ready(timeout_s))
 
@@ -207,17 +239,24 @@ class MovedClock(SystemClock):
         self._ahead_ms = 0
 
     def wall_ms(self) -> int:
+        """Returns the test clock's time in Unix milliseconds."""
         return super().wall_ms() + self._ahead_ms
 
     def now(self) -> datetime:
-        """The time in UTC, as `ctx.now()` would say it."""
+        """Returns the test clock's time in UTC, as `ctx.now()` sees it."""
         return datetime.fromtimestamp(self.wall_ms() / 1000, UTC)
 
     async def advance(self, duration: Duration, *, timeout: Duration = 30) -> None:
-        """Moves on by `duration` (seconds, or text such as "3d"), from one due time of a run to the
-        next. Before and after each move, workers and the engine finish what they can.
+        """Advances the clock, stopping at each time at which a run is due.
 
-        Raises TimeoutError if they need more than `timeout` of real time for that.
+        Before and after each move, it waits for the workers and the engine to become idle.
+
+        Args:
+            duration: Seconds, a `timedelta`, or text such as "3d".
+            timeout: Maximum real time for each such wait, in seconds (default 30).
+
+        Raises:
+            TimeoutError: The workers or the engine are still busy after `timeout`.
         """
         left_ms, timeout_s = span_ms("duration", duration), span_ms("timeout", timeout) / 1000
         unserved: set[bytes] = set()
@@ -231,7 +270,11 @@ class MovedClock(SystemClock):
             left_ms -= move_ms
 
     async def jump(self, duration: Duration) -> None:
-        """Moves on in one step, also while workers are in the middle of a step."""
+        """Advances the clock all at once, even while workers are executing steps.
+
+        Args:
+            duration: Seconds, a `timedelta`, or text such as "3d".
+        """
         move_ms = span_ms("duration", duration)
         # After an earlier jump, a living worker must first renew its leases.
         while any(run.late for run in (await self._node._look())[0]):
@@ -259,7 +302,9 @@ class MovedClock(SystemClock):
 
 
 class ClockedNode:
-    """One node in the test's event loop, with a temporary directory and a `clock` that is moved.
+    """A single node for tests, with a temporary directory and a `clock` that can skip time.
+
+    `async with` runs it in the test's event loop.
 
     Example:
         from cluster.testing import ClockedNode
@@ -280,15 +325,24 @@ class ClockedNode:
 
     @property
     def endpoint(self) -> str:
-        """The address for other clients. Their workers see the real time in `ctx.now()`."""
+        """The node's "host:port" for other clients, whose workers see real time in `ctx.now()`."""
         return self._running.endpoint
 
     def client(self, namespace: str | None = None) -> FloClient:
-        """A connected client, whose workers see the moved time."""
+        """Returns a connected client, whose workers use the test clock.
+
+        Args:
+            namespace: The client's namespace (default "default").
+        """
         return self._running.client(namespace)
 
     def serve(self, app: App, *, concurrency: int = 10) -> FunctionWorker:
-        """Starts a worker in the default namespace, which ends with the node."""
+        """Starts and returns a worker in the default namespace. It stops with the node.
+
+        Args:
+            app: The app whose functions the worker executes.
+            concurrency: Maximum concurrent runs (default 10).
+        """
         worker = self.client().new_worker(app, concurrency=concurrency)
         self._working.append(asyncio.create_task(worker.start()))
         if any(each._on or each._schedule for each in app.functions.values()):

@@ -17,12 +17,12 @@ NETWORKS_MAX = 1000
 
 @dataclass(frozen=True, slots=True, init=False)
 class TlsConfig:
-    """The PEM files with which a node serves its clients over TLS. It reads them again when they
-    change.
+    """The PEM files with which a node serves clients over TLS. They are reloaded on change.
 
-    certificate: the node's certificate, followed by those of intermediate authorities.
-    key: its private key, without a password.
-    client_ca: if given, clients need a certificate from one of these authorities.
+    Attributes:
+        certificate: The node's certificate, followed by those of intermediate authorities.
+        key: The certificate's private key, without a password.
+        client_ca: If set, clients need a certificate from one of these authorities.
     """
 
     certificate: Path

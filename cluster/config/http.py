@@ -12,12 +12,14 @@ IRONFLOW_PORT_DISTANCE = 123
 
 @dataclass(frozen=True, slots=True)
 class HttpConfig:
-    """Who may use HTTP and WebSocket, and how much. Lists may also be text with commas.
+    """Access rules and limits for HTTP and WebSocket. Lists may also be comma-separated text.
 
-    origins: other sites whose pages may send requests, as "https://shop.example".
-    hosts: further names of this node in the Host header, such as that of a load balancer.
-    requests_max: requests at once, without those that wait or follow.
-    address_requests_max: the same for one client address.
+    Attributes:
+        origins: Other sites whose pages may send requests, such as "https://shop.example".
+        hosts: Further names of this node in the Host header, such as that of a load balancer.
+        requests_max: Maximum concurrent requests (default 1,024), not counting long polls and event
+            streams.
+        address_requests_max: The same limit per client address (default 256).
     """
 
     origins: Sequence[str] = ()

@@ -39,63 +39,68 @@ _ELECTION_TIMEOUT_MS_MIN, _ELECTION_TIMEOUT_MS_MAX = 500, 30_000
 
 @dataclass(frozen=True, slots=True, init=False)
 class NodeConfig:
-    """One node. Fields hold parsed values; the constructor also takes what a person types,
-    and raises ConfigError for invalid settings.
+    """The settings of one node. The constructor also accepts text, and stores parsed values.
 
-    data_dir: where the node keeps its data; created if missing.
-    node_id: one of those in `members`; by default the one with this machine's host name, or 1.
-        With `join` it is the member to replace, and by default 0: the cluster gives one.
-    listen: where clients connect, "host:port".
-    peer_listen: where other nodes connect; by default the host of `listen` with the port that
-        `members` names for this node, or the client port + 500 when it is alone.
-    members: peer addresses of all bootstrap nodes, including this one: "1=a:9500,2=b:9500@zone".
-        Without ids they count from 1. Empty: this node alone. Without `node_id`, a machine whose
-        host name is not among them joins them.
-    join: peer addresses of nodes of a running cluster, "a:9500,b:9500": a node with an empty
-        `data_dir` joins it. From then on the directory tells id, partitions and replication.
-    zone: the place of this node, such as a rack; replicas are kept in different zones.
-    machine: a name that the members of one `flo node --processes` share, and no other node. No
-        two replicas of a partition are planned on one machine. Empty: a machine of its own.
-    member: the number of this node on its machine. All but 0 need `join` with another member.
-    member_count: how many members the machine runs. They share the budgets in `limits`.
-    public_listen: a second address like `listen`, which the members of a machine share. They then
-        share their other ports for clients too.
-    partition_count: fixed when the cluster is bootstrapped. If omitted, an existing `data_dir`
-        tells it, and likewise `replication`.
-    replication: replicas of each partition; 3, or the number of nodes if less.
-    secret: what all nodes of the cluster share; without it only local peers are accepted.
-    encryption_key: what encrypts the secrets of functions, in place of `secret`; the same on all
-        nodes. Lines of at least 32 bytes: the first encrypts, and all decrypt. Here and in
-        `secret`, lines that begin with # are comments.
-    access: with "required", clients need a key from the start; with "optional", once the first
-        one is created.
-    is_open: the network is private, so it is no finding that clients need no key.
-    trusted_networks: addresses whose clients of Flo's binary protocol have a permission without a
-        key, as "10.1.0.0/16 write shop".
-    tls: with it, clients connect over TLS alone.
-    plain_listen: with `tls`, a second address without it, for Flo's binary protocol alone.
-    dialect_listen: further addresses like `listen`, each for the upstream SDKs of one dialect, as
-        "flo-js 127.0.0.1:9010". With `tls`, a third word "plain" makes one like `plain_listen`.
-    advertise: where clients reach this node; by default where it listens, or, when that is
-        every interface, the host of its own peer address.
-    ironflow_port: where Ironflow's SDKs connect, on the host of `listen`; 0 for nowhere. None
-        is the client port + 123, as `flo node` has it.
-    request_timeout_ms: how long a request of a client that names no deadline is tried. The
-        official SDKs wait 5 s by default: a refusal must reach them before they hang up.
-    election_timeout_ms: the least election timeout, to which measured round trips and syncs are
-        added. A node may stall for nearly so long before others take over its partitions. The
-        same on all nodes.
-    level_wait_s: after an upgrade, how long all nodes have run the new release before it stores
-        what the former one cannot read. Until then the former one can be started again.
-    v1_append: "raw" stores what a client of protocol v1 appends to a stream as it comes, as flo-go
-        means it. "auto" stores the records of a batch, which flo-python 0.1.1 sends; a payload that
-        looks exactly like a batch is then taken for one.
-    v1_assignment: "caller" gives tasks to workers of protocol v1 as flo-go reads them, "plain"
-        without the caller, as flo-js does. Neither setting applies to `dialect_listen`.
-    redis_databases: the namespaces that Redis clients get with SELECT instead of `redis0` to
-        `redis15`, as {5: "cache"}. The same on all nodes.
-    redis_master_name: the name by which Sentinel clients ask for a node. The same on all nodes.
-    repair: has no effect, as a node with an empty `data_dir` gets new copies by itself.
+    Attributes:
+        data_dir: Where the node keeps its data; created if missing.
+        node_id: This node's id in `members`. Default: the member with this machine's host name, or
+            1. With `join`, the member to replace; the default, 0, lets the cluster assign an id.
+        listen: The address for clients (default "127.0.0.1:9000").
+        peer_listen: Where other nodes connect; by default the host of `listen` with the port that
+            `members` names for this node, or the client port + 500 when it is alone.
+        members: Peer addresses of all bootstrap nodes, including this one:
+            "1=a:9500,2=b:9500@zone". Without ids they count from 1. Empty: this node alone. Without
+            `node_id`, a machine whose host name is not among them joins them.
+        partition_count: The number of partitions, fixed at bootstrap. If omitted, it is read from
+            an existing `data_dir`, as is `replication`.
+        replication: Replicas per partition. Default: 3, or the number of nodes if that is lower.
+        secret: The secret that all nodes share. Without it, only local peers are accepted.
+        encryption_key: Encrypts the secrets of functions instead of `secret`; the same on all
+            nodes. Lines of at least 32 bytes: the first encrypts, and all decrypt. Here and in
+            `secret`, lines that begin with # are comments.
+        access: With "required", clients need a key from the start; with "optional", once the first
+            one is created.
+        is_open: Declares the network private, which silences the finding that clients need no key.
+        trusted_networks: Addresses whose clients of Flo's binary protocol have a permission without
+            a key, as "10.1.0.0/16 write shop".
+        tls: If set, clients must connect over TLS.
+        plain_listen: With `tls`, an extra unencrypted address, only for Flo's binary protocol.
+        advertise: Where clients reach this node; by default where it listens, or, when that is
+            every interface, the host of its own peer address.
+        ironflow_port: The port for Ironflow's SDKs, on the host of `listen`. 0 (default) disables
+            it. None means the client port + 123, as in `flo node`.
+        request_timeout_ms: Time limit of requests without their own deadline (default 4,500). The
+            official SDKs wait 5 s by default, and an error must reach them before that.
+        election_timeout_ms: The minimum election timeout, to which measured round-trip and sync
+            times are added. A node may stall for nearly this long before others take over its
+            partitions. The same on all nodes.
+        level_wait_s: Seconds for which all nodes must run a new release before it stores data that
+            the previous one cannot read (default 3,600). Until then, a downgrade is possible.
+        v1_append: "raw" (default) stores a protocol v1 stream append unchanged, as flo-go expects.
+            "auto" unpacks the batches that flo-python 0.1.1 sends, and any payload that looks
+            exactly like one.
+        v1_assignment: The task format for protocol v1 workers: "caller" (default) for flo-go, or
+            "plain", without the caller, for flo-js. Neither v1 setting applies to `dialect_listen`.
+        redis_databases: The namespaces that Redis clients get with SELECT instead of `redis0` to
+            `redis15`, as {5: "cache"}. The same on all nodes.
+        repair: Has no effect: a node with an empty `data_dir` receives new replicas automatically.
+        join: Peer addresses of a running cluster, "a:9500,b:9500", which a node with an empty
+            `data_dir` joins. Afterwards, id, partitions and replication are read from the
+            directory.
+        zone: The node's failure domain, such as a rack. Replicas are placed in different zones.
+        dialect_listen: Further addresses like `listen`, each for the upstream SDKs of one dialect,
+            as "flo-js 127.0.0.1:9010". With `tls`, a third word "plain" makes one like
+            `plain_listen`.
+        machine: A name that the members of one `flo node --processes` share, and no other node. No
+            two replicas of a partition are planned on one machine. Empty: a machine of its own.
+        member: The number of this node on its machine. All but 0 need `join` with another member.
+        member_count: How many members the machine runs. They share the budgets in `limits`.
+        public_listen: A second address like `listen`, which the members of a machine share. They
+            then share their other ports for clients too.
+        redis_master_name: The name by which Sentinel clients ask for a node. The same on all nodes.
+
+    Raises:
+        ConfigError: A setting is invalid.
     """
 
     data_dir: Path

@@ -1,4 +1,4 @@
-"""For Django projects: starts that wait for the commit. `flo.django.tasks` has a task backend.
+"""Django integration: starts runs on commit. `flo.django.tasks` has a task backend.
 
 A worker needs nothing from here: it recycles Django's database connections by itself.
 """
@@ -32,10 +32,23 @@ def start_on_commit(
     using: str | None = None,
     robust: bool = False,
 ) -> None:
-    """Calls `client.start` when the present transaction commits, or at once outside of one.
+    """Starts a run when the current database transaction commits, or at once outside of one.
 
-    A rollback starts nothing. The arguments are checked and copied now, so a ValidationError
-    rolls the transaction back. `using` and `robust` are those of `transaction.on_commit`.
+    A rollback starts nothing. The arguments are validated and copied immediately.
+
+    Args:
+        client: A `flo.sync.FloClient`.
+        function: The function, or its name.
+        value: The run's input.
+        key: An idempotency key. While this function's run with that key is retained, it is reused.
+        delay: Seconds before the run may execute (default 0).
+        priority: 0 to 255 (default 10). Higher priorities run first.
+        labels: Only a worker with all of these labels receives the run.
+        using: The database alias, as for `transaction.on_commit`.
+        robust: Log a failed start instead of raising, as `transaction.on_commit` does.
+
+    Raises:
+        ValidationError: An argument is invalid. Unless caught, this rolls the transaction back.
     """
     if not isinstance(client, FloClient):
         raise ValidationError(f"client of {client!r:.80}: give a flo.sync.FloClient")

@@ -42,11 +42,11 @@ _client_from_env = cache(FloClient.from_env)
 
 
 class FloBackend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
-    """Its OPTIONS are:
+    """A backend for Django's tasks framework that executes each task as a Flo run.
 
-    app: the dotted path of the `flo.App` that `flo worker` serves.
-    client: the dotted path of a `flo.sync.FloClient`; by default one from the environment.
-    attempts, backoff, timeout, deadline, lease, keep, keep_failed: as for `App.function`.
+    In its OPTIONS, `app` is the dotted path of the `flo.App` that `flo worker` serves, and `client`
+    that of a `flo.sync.FloClient` (default: one from the environment). `attempts`, `backoff`,
+    `timeout`, `deadline`, `lease`, `keep` and `keep_failed` are passed to `App.function`.
     """
 
     supports_defer = True
@@ -63,7 +63,7 @@ class FloBackend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
             )
 
     def validate_task(self, task: Any) -> None:
-        """Django calls this when a task is declared, which adds it to the app."""
+        """Validates a task and adds it to the app. Django calls this when a task is declared."""
         super().validate_task(task)
         app, name = self._imported("app", App), task.module_path
         if name not in app.functions:
@@ -72,6 +72,7 @@ class FloBackend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
             _tasks[name] = task
 
     def enqueue(self, task: Any, args: object, kwargs: object) -> Any:
+        """Starts a run of the task, and returns a `TaskResult` with the run's id."""
         self.validate_task(task)
         result = results.new_result(task, "", args, kwargs)
         is_default = task.queue_name == base.DEFAULT_TASK_QUEUE_NAME
@@ -87,6 +88,14 @@ class FloBackend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         return result
 
     def get_result(self, result_id: str) -> Any:
+        """Returns the current `TaskResult` of an enqueued task.
+
+        Args:
+            result_id: The `id` of the result that `enqueue` returned.
+
+        Raises:
+            TaskResultDoesNotExist: No retained run of a known task has this id.
+        """
         client = self._client()
         try:
             run = client.runs.get(result_id).details()

@@ -42,8 +42,7 @@ _R = TypeVar("_R", bound=Record)
 
 
 class BoundJob(Generic[In, Out]):
-    """A job of a runtime. All methods raise FlowliValidationError for bad input or meta; all but
-    `run` raise FlowliStrategyError without a driver."""
+    """A job bound to a runtime's context and driver, from `runtime[job]` or `runtime.<key>`."""
 
     def __init__(
         self,
@@ -67,7 +66,18 @@ class BoundJob(Generic[In, Out]):
     @overload
     async def run(self, input: In | None = None, *, meta: object = None) -> Out: ...
     async def run(self, input: object = None, *, meta: object = None) -> object:
-        """Runs the handler in this process, once, and returns its result or raises its error."""
+        """Executes the job's handler once, in this process. Its exceptions propagate.
+
+        Args:
+            input: The job's input, validated against its schema.
+            meta: Metadata for the handler. Ignored unless the job has a schema for it.
+
+        Returns:
+            The handler's result.
+
+        Raises:
+            FlowliValidationError: `input` or `meta` is invalid.
+        """
         return await self._handle(*await self._convert("validate", input, meta), None)
 
     async def enqueue(
@@ -78,7 +88,21 @@ class BoundJob(Generic[In, Out]):
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
     ) -> JobReceipt:
-        """Stores a job that is due now. Each call makes another job."""
+        """Stores a job for a runner to execute now. Each call creates a new job.
+
+        Args:
+            input: The job's input, validated against its schema.
+            meta: Metadata for the handler. Ignored unless the job has a schema for it.
+            max_attempts: The attempt limit. Default: the job's, then the runtime's, then 1.
+            backoff: The delay between attempts. Default: the job's, then the runtime's.
+
+        Returns:
+            A `JobReceipt` with the job's id.
+
+        Raises:
+            FlowliValidationError: `input` or `meta` is invalid.
+            FlowliStrategyError: The runtime has no driver.
+        """
         return await self._enqueue("enqueue", 0, input, meta, Defaults(max_attempts, backoff))
 
     async def delay(
@@ -90,16 +114,43 @@ class BoundJob(Generic[In, Out]):
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
     ) -> JobReceipt:
-        """Stores a job that is due after `delay`: milliseconds, a timedelta, or text like "10m"."""
+        """Stores a job for a runner to execute after a delay.
+
+        Args:
+            delay: Milliseconds, a `timedelta`, or text such as "10m".
+            input: The job's input, validated against its schema.
+            meta: Metadata for the handler. Ignored unless the job has a schema for it.
+            max_attempts: The attempt limit. Default: the job's, then the runtime's, then 1.
+            backoff: The delay between attempts. Default: the job's, then the runtime's.
+
+        Returns:
+            A `JobReceipt` with the job's id.
+
+        Raises:
+            FlowliValidationError: `input` or `meta` is invalid.
+            FlowliStrategyError: The runtime has no driver, or `delay` is invalid.
+        """
         return await self._enqueue("delay", delay, input, meta, Defaults(max_attempts, backoff))
 
     async def schedule(
         self, cron: str, input: In | None = None, *, key: str | None = None, meta: object = None
     ) -> ScheduleReceipt:
-        """Makes runners enqueue the job whenever the cron rule matches, in UTC.
+        """Stores a schedule on which runners enqueue the job.
 
-        It replaces the schedule with the same `key`, by default a hash of name, rule and input.
-        Raises FlowliSchedulingError.
+        Args:
+            cron: A cron expression, evaluated in UTC.
+            input: The job's input, validated against its schema.
+            key: The schedule's key. A schedule with the same key is replaced. Default: a hash of
+                the job's name, `cron` and `input`.
+            meta: Metadata for the handler. Ignored unless the job has a schema for it.
+
+        Returns:
+            A `ScheduleReceipt` with the key and the next run time.
+
+        Raises:
+            FlowliSchedulingError: `cron` or `key` is invalid.
+            FlowliValidationError: `input` or `meta` is invalid.
+            FlowliStrategyError: The runtime has no driver.
         """
         driver, now = self._driver_for("schedule"), now_ms()
         cron = flowli_rule(cron)
@@ -198,6 +249,18 @@ class SyncBoundJob(Generic[In, Out]):
     @overload
     def run(self, input: In | None = None, *, meta: object = None) -> Out: ...
     def run(self, input: In | None = None, *, meta: object = None) -> object:
+        """Executes the job's handler once, in this process. Its exceptions propagate.
+
+        Args:
+            input: The job's input, validated against its schema.
+            meta: Metadata for the handler. Ignored unless the job has a schema for it.
+
+        Returns:
+            The handler's result.
+
+        Raises:
+            FlowliValidationError: `input` or `meta` is invalid.
+        """
         return blocking(self._wrapped.run(input, meta=meta))
 
     def enqueue(
@@ -208,6 +271,21 @@ class SyncBoundJob(Generic[In, Out]):
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
     ) -> JobReceipt:
+        """Stores a job for a runner to execute now. Each call creates a new job.
+
+        Args:
+            input: The job's input, validated against its schema.
+            meta: Metadata for the handler. Ignored unless the job has a schema for it.
+            max_attempts: The attempt limit. Default: the job's, then the runtime's, then 1.
+            backoff: The delay between attempts. Default: the job's, then the runtime's.
+
+        Returns:
+            A `JobReceipt` with the job's id.
+
+        Raises:
+            FlowliValidationError: `input` or `meta` is invalid.
+            FlowliStrategyError: The runtime has no driver.
+        """
         return blocking(
             self._wrapped.enqueue(input, meta=meta, max_attempts=max_attempts, backoff=backoff)
         )
@@ -221,6 +299,22 @@ class SyncBoundJob(Generic[In, Out]):
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
     ) -> JobReceipt:
+        """Stores a job for a runner to execute after a delay.
+
+        Args:
+            delay: Milliseconds, a `timedelta`, or text such as "10m".
+            input: The job's input, validated against its schema.
+            meta: Metadata for the handler. Ignored unless the job has a schema for it.
+            max_attempts: The attempt limit. Default: the job's, then the runtime's, then 1.
+            backoff: The delay between attempts. Default: the job's, then the runtime's.
+
+        Returns:
+            A `JobReceipt` with the job's id.
+
+        Raises:
+            FlowliValidationError: `input` or `meta` is invalid.
+            FlowliStrategyError: The runtime has no driver, or `delay` is invalid.
+        """
         return blocking(
             self._wrapped.delay(delay, input, meta=meta, max_attempts=max_attempts, backoff=backoff)
         )
@@ -228,4 +322,21 @@ class SyncBoundJob(Generic[In, Out]):
     def schedule(
         self, cron: str, input: In | None = None, *, key: str | None = None, meta: object = None
     ) -> ScheduleReceipt:
+        """Stores a schedule on which runners enqueue the job.
+
+        Args:
+            cron: A cron expression, evaluated in UTC.
+            input: The job's input, validated against its schema.
+            key: The schedule's key. A schedule with the same key is replaced. Default: a hash of
+                the job's name, `cron` and `input`.
+            meta: Metadata for the handler. Ignored unless the job has a schema for it.
+
+        Returns:
+            A `ScheduleReceipt` with the key and the next run time.
+
+        Raises:
+            FlowliSchedulingError: `cron` or `key` is invalid.
+            FlowliValidationError: `input` or `meta` is invalid.
+            FlowliStrategyError: The runtime has no driver.
+        """
         return blocking(self._wrapped.schedule(cron, input, key=key, meta=meta))

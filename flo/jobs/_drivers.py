@@ -50,7 +50,7 @@ _logger = logging.getLogger("flo")
 
 @runtime_checkable
 class Driver(Protocol):
-    """What a runtime needs of a store. Times are milliseconds since 1970."""
+    """The storage interface for jobs and schedules. Times are Unix milliseconds."""
 
     kind: str
 
@@ -61,24 +61,73 @@ class Driver(Protocol):
         """Stores a schedule, in place of one with the same key."""
 
     async def recover_expired_leases(self, now: int) -> Sequence[JobRecord]:
-        """Stores and returns `record.recovered(now)` of the active jobs without a lease."""
+        """Recovers the active jobs whose lease has expired, by storing `record.recovered(now)`.
+
+        Args:
+            now: The current time in Unix milliseconds.
+
+        Returns:
+            The updated records.
+        """
 
     async def materialize_due_schedules(self, now: int, lease_ms: int) -> int:
-        """Makes one job of each due schedule, and returns their number."""
+        """Creates one job for each schedule that is due.
+
+        Args:
+            now: The current time in Unix milliseconds.
+            lease_ms: The lease duration in milliseconds.
+
+        Returns:
+            The number of jobs created.
+        """
 
     async def acquire_next_ready(self, now: int, lease_ms: int) -> AcquiredJob | None:
-        """Leases the job that is due first, and stores `record.taken(now)`."""
+        """Leases the job that is due first, and stores `record.taken(now)`.
+
+        Args:
+            now: The current time in Unix milliseconds.
+            lease_ms: The lease duration in milliseconds.
+
+        Returns:
+            The job with its lease token, or None if no job is due.
+        """
 
     async def renew_lease(self, job_id: str, token: str, lease_ms: int) -> bool:
-        """False if the lease is lost."""
+        """Extends the lease of an active job.
+
+        Args:
+            job_id: The job's id.
+            token: The lease token from `acquire_next_ready`.
+            lease_ms: The lease duration in milliseconds.
+
+        Returns:
+            False if the lease was lost.
+        """
 
     async def mark_completed(self, acquired: AcquiredJob, now: int) -> JobRecord | None:
-        """Stores and returns `record.completed(now)`; None if the job was taken away."""
+        """Marks a job as completed, by storing `record.completed(now)`.
+
+        Args:
+            acquired: The job and lease token from `acquire_next_ready`.
+            now: The current time in Unix milliseconds.
+
+        Returns:
+            The updated record, or None if the runner has lost the job.
+        """
 
     async def mark_failed(
         self, acquired: AcquiredJob, now: int, error: JobError
     ) -> JobRecord | None:
-        """Stores and returns `record.failed(now, error)`; None if the job was taken away."""
+        """Records a failed attempt, by storing `record.failed(now, error)`.
+
+        Args:
+            acquired: The job and lease token from `acquire_next_ready`.
+            now: The current time in Unix milliseconds.
+            error: Why the attempt failed.
+
+        Returns:
+            The updated record, or None if the runner has lost the job.
+        """
 
 
 class KeyDriver:
@@ -214,10 +263,15 @@ class KeyDriver:
 def flo_driver(
     client: "FloClient | flo.sync.FloClient", database: int = 0, *, prefix: str = "default"
 ) -> Driver:
-    """A driver for Flo, which follows the leader and stores each job exactly once.
+    """Creates a driver that stores each job in Flo exactly once, and follows leader changes.
 
-    The keys start with `flowli:<prefix>:`, in the database that Redis clients choose with `SELECT`.
-    The program connects and closes the client. Raises FlowliDriverError.
+    Args:
+        client: An asynchronous or blocking `FloClient`. The caller connects and closes it.
+        database: The database number that Redis clients pass to `SELECT` (default 0).
+        prefix: All keys start with `flowli:<prefix>:`.
+
+    Raises:
+        FlowliDriverError: An argument is invalid.
     """
     with refusing(FlowliDriverError):
         namespace = DATABASES[within("database", database, 0, len(DATABASES) - 1)]
@@ -233,9 +287,14 @@ def flo_driver(
 
 
 def redis_driver(client: "redis.Redis | redis.asyncio.Redis", *, prefix: str = "default") -> Driver:
-    """A driver for any Redis without sharding, and for the port of a Flo node.
+    """Creates a driver for an unsharded Redis server, or for Flo over the Redis protocol.
 
-    The keys start with `flowli:<prefix>:`. The program closes the client. Raises FlowliDriverError.
+    Args:
+        client: A `redis.Redis` or `redis.asyncio.Redis`. The caller closes it.
+        prefix: All keys start with `flowli:<prefix>:`.
+
+    Raises:
+        FlowliDriverError: An argument is invalid.
     """
     import redis.asyncio
 

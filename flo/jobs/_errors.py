@@ -8,14 +8,16 @@ from flo.exceptions import FloError, ValidationError
 
 
 class FlowliError(FloError):
-    """The base of the errors of `flo.jobs`. `code` is the class's name, as FLOWLI_DRIVER_ERROR."""
+    """The base class of the errors of `flo.jobs`."""
 
     @property
     def code(self) -> str:
+        """A stable error code derived from the class name, such as FLOWLI_DRIVER_ERROR."""
         return f"{super().code}_ERROR"
 
     @property
     def message(self) -> str:
+        """The error's text, the same as `str(error)`."""
         return str(self)
 
 
@@ -24,7 +26,7 @@ class FlowliDefinitionError(FlowliError):
 
 
 class Issue(NamedTuple):
-    """One complaint of a validator. `path` leads to the field, as `items[0].price`."""
+    """One validation error. `path` locates the field, such as `items[0].price`."""
 
     message: str
     path: str = ""

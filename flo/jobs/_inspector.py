@@ -17,21 +17,29 @@ _R = TypeVar("_R", bound=Record)
 
 
 class Inspector:
-    """The `inspect` of a runtime. It logs damaged records, and leaves them out."""
+    """Reads stored jobs and schedules, as `runtime.inspect`. Logs and skips damaged records."""
 
     def __init__(self, driver: Driver | None) -> None:
         self._given = driver
 
     async def get_job(self, job_id: str) -> JobRecord | None:
-        """The job with the id of a receipt."""
+        """Returns a stored job, or None if it does not exist.
+
+        Args:
+            job_id: The `id` of its `JobReceipt`.
+        """
         return await self._one(JobRecord, self._driver.keys.job, job_id)
 
     async def get_schedule(self, key: str) -> ScheduleRecord | None:
-        """The schedule with the key of a receipt."""
+        """Returns a stored schedule, or None if it does not exist.
+
+        Args:
+            key: The `key` of its `ScheduleReceipt`.
+        """
         return await self._one(ScheduleRecord, self._driver.keys.schedule, key)
 
     async def get_queue_counts(self) -> QueueCounts:
-        """Delayed jobs count as queued."""
+        """Counts the jobs in each state, and the schedules. Delayed jobs count as queued."""
         keys = self._driver.keys
         sets = (*keys.of_state.values(), keys.due)
         return QueueCounts(*await self._driver.read(*[("ZCARD", each) for each in sets]))
@@ -39,7 +47,16 @@ class Inspector:
     async def get_jobs_by_state(
         self, state: JobState, *, limit: int = 100, offset: int = 0
     ) -> list[JobRecord]:
-        """Up to 1,000 jobs, by the time when they are due, were taken, or have ended."""
+        """Lists the jobs in one state, sorted by when they are due, started or ended.
+
+        Args:
+            state: "queued", "active", "completed" or "failed".
+            limit: Maximum number of entries, 1 to 1,000 (default 100).
+            offset: The number of entries to skip (default 0).
+
+        Raises:
+            FlowliStrategyError: An argument is invalid.
+        """
         keys = self._driver.keys
         if state not in keys.of_state:
             raise FlowliStrategyError(f"state {state!r}: give one of {', '.join(keys.of_state)}")
@@ -48,7 +65,15 @@ class Inspector:
         )
 
     async def get_schedules(self, *, limit: int = 100, offset: int = 0) -> list[ScheduleRecord]:
-        """Up to 1,000 schedules, by their next run."""
+        """Lists the schedules, sorted by their next run time.
+
+        Args:
+            limit: Maximum number of entries, 1 to 1,000 (default 100).
+            offset: The number of entries to skip (default 0).
+
+        Raises:
+            FlowliStrategyError: An argument is invalid.
+        """
         keys = self._driver.keys
         return await self._many(
             ScheduleRecord, keys.schedule, await self._page(keys.due, limit, offset)
@@ -84,18 +109,48 @@ class SyncInspector:
         self._wrapped = wrapped
 
     def get_job(self, job_id: str) -> JobRecord | None:
+        """Returns a stored job, or None if it does not exist.
+
+        Args:
+            job_id: The `id` of its `JobReceipt`.
+        """
         return blocking(self._wrapped.get_job(job_id))
 
     def get_schedule(self, key: str) -> ScheduleRecord | None:
+        """Returns a stored schedule, or None if it does not exist.
+
+        Args:
+            key: The `key` of its `ScheduleReceipt`.
+        """
         return blocking(self._wrapped.get_schedule(key))
 
     def get_queue_counts(self) -> QueueCounts:
+        """Counts the jobs in each state, and the schedules. Delayed jobs count as queued."""
         return blocking(self._wrapped.get_queue_counts())
 
     def get_jobs_by_state(
         self, state: JobState, *, limit: int = 100, offset: int = 0
     ) -> list[JobRecord]:
+        """Lists the jobs in one state, sorted by when they are due, started or ended.
+
+        Args:
+            state: "queued", "active", "completed" or "failed".
+            limit: Maximum number of entries, 1 to 1,000 (default 100).
+            offset: The number of entries to skip (default 0).
+
+        Raises:
+            FlowliStrategyError: An argument is invalid.
+        """
         return blocking(self._wrapped.get_jobs_by_state(state, limit=limit, offset=offset))
 
     def get_schedules(self, *, limit: int = 100, offset: int = 0) -> list[ScheduleRecord]:
+        """Lists the schedules, sorted by their next run time.
+
+        Args:
+            limit: Maximum number of entries, 1 to 1,000 (default 100).
+            offset: The number of entries to skip (default 0).
+
+        Raises:
+            FlowliStrategyError: An argument is invalid.
+        """
         return blocking(self._wrapped.get_schedules(limit=limit, offset=offset))

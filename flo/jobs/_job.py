@@ -32,7 +32,7 @@ class JobOptions(TypedDict, total=False):
 
 
 class Job(Generic[In, Out, Needs]):
-    """What `job` returns. It is registered nowhere: `define_jobs` makes it callable."""
+    """A job definition, from `job`. Pass it to `define_jobs` to run or enqueue it."""
 
     def __init__(self, name: str, handler: Callable[..., Out], options: JobOptions) -> None:
         if unknown := options.keys() - JobOptions.__optional_keys__:
@@ -108,13 +108,19 @@ class _Decorator(Protocol[Context]):
 class JobFactory(Generic[Context]):
     """Defines a job: `job(name, handler=...)`, or `@job(name)` above the handler.
 
-    The handler gets the input, and `ctx` and `meta` if it has parameters with these names.
+    The handler receives the input, and also `ctx` and `meta` if it has parameters with these names.
 
-    input, meta: their schemas; by default the annotations of the handler.
-    defaults: attempts and backoff.
-    description, tags: for the program's own use.
+    Args:
+        name: The job's name, unique in its runtime.
+        handler: The job's function. Omit it to get a decorator.
+        input: The input's schema. Default: the handler's annotation.
+        meta: The metadata's schema. Default: the handler's annotation.
+        defaults: The job's attempt limit and backoff.
+        description: Text for the program's own use.
+        tags: Strings for the program's own use.
 
-    Raises FlowliDefinitionError.
+    Raises:
+        FlowliDefinitionError: The name, the handler or an option is invalid.
     """
 
     @overload
@@ -139,7 +145,11 @@ class JobFactory(Generic[Context]):
         )
 
     def with_context(self, kind: type[_Other]) -> "JobFactory[_Other]":
-        """The same, and a type checker makes sure that `ctx` has this type."""
+        """Returns a `job` factory for which type checkers verify the handlers' `ctx` parameter.
+
+        Args:
+            kind: The context's type. It is not checked at run time.
+        """
         return JobFactory()
 
 

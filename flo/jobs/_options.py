@@ -16,8 +16,14 @@ _DELAY = re.compile(r"[0-9]+(ms|[smhd])")
 
 @dataclass(frozen=True)
 class Backoff:
-    """The delay before a retry. An exponential one doubles with each attempt, up to
-    `max_delay_ms`. `jitter` multiplies it by a random factor from 0.5 to 1."""
+    """The delay before a job is retried.
+
+    Attributes:
+        type: "fixed", or "exponential" to double the delay with each attempt.
+        delay_ms: The first delay in milliseconds.
+        max_delay_ms: The longest delay in milliseconds. Default: no limit.
+        jitter: Multiply each delay by a random factor from 0.5 to 1.
+    """
 
     type: Literal["fixed", "exponential"]
     delay_ms: Duration
@@ -42,8 +48,12 @@ class Backoff:
 
 @dataclass(frozen=True)
 class Defaults:
-    """How jobs are retried. Field by field, a call overrides its job, and a job its runtime.
-    Without any, a job has one attempt."""
+    """Retry settings. For each field, a call overrides its job, and a job its runtime.
+
+    Attributes:
+        max_attempts: The total number of attempts; 1 if set nowhere.
+        backoff: The delay between attempts; none if set nowhere.
+    """
 
     max_attempts: int | None = None
     backoff: Backoff | None = None

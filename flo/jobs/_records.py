@@ -23,7 +23,7 @@ _NUMBER = (int, float)
 
 
 class JobError(NamedTuple):
-    """Why an attempt has failed. A record keeps code and message."""
+    """The error of a job's failed attempt. Only `code` and `message` are stored."""
 
     code: str
     message: str
@@ -31,7 +31,7 @@ class JobError(NamedTuple):
 
 
 class JobReceipt(NamedTuple):
-    """Confirms that a job is stored."""
+    """Confirms that a job is stored. `scheduled_for` is its due time in Unix milliseconds."""
 
     id: str
     name: str
@@ -41,7 +41,7 @@ class JobReceipt(NamedTuple):
 
 
 class ScheduleReceipt(NamedTuple):
-    """Confirms that a schedule is stored."""
+    """Confirms that a schedule is stored. `next_run_at` is in Unix milliseconds."""
 
     key: str
     name: str
@@ -78,14 +78,25 @@ class Record:
 
     @classmethod
     def from_json(cls, text: bytes | str) -> Self:
-        """Raises ValueError."""
+        """Parses a stored job or schedule.
+
+        Args:
+            text: The record's JSON.
+
+        Raises:
+            ValueError: The JSON is invalid, or a field is missing or has the wrong type.
+        """
         try:
             return cls(json.loads(text))
         except RecursionError:
             raise ValueError("nested too deeply") from None
 
     def changed(self, **changes: object) -> Self:
-        """A copy with other fields, by their stored names. None removes a field."""
+        """Returns a copy of the record with some fields replaced.
+
+        Args:
+            changes: New values by stored field name, such as `updatedAt`. None removes a field.
+        """
         fields = {**self.fields, **changes}
         return type(self)({key: fields[key] for key in fields if changes.get(key, 0) is not None})
 
@@ -105,13 +116,28 @@ class JobRecord(Record):
             self.last_error = JobError(_field(error, "code", str), _field(error, "message", str))
 
     def taken(self, now: int) -> Self:
+        """Returns a copy in the state "active", with one more attempt counted.
+
+        Args:
+            now: The current time in Unix milliseconds.
+        """
         return self.changed(state="active", attemptsMade=self.attempts_made + 1, updatedAt=now)
 
     def completed(self, now: int) -> Self:
+        """Returns a copy in the state "completed".
+
+        Args:
+            now: The current time in Unix milliseconds.
+        """
         return self.changed(state="completed", updatedAt=now, nextRetryAt=None)
 
     def failed(self, now: int, error: JobError) -> Self:
-        """Queued for a retry, or failed permanently."""
+        """Returns a copy after a failed attempt: "queued" for a retry, or else "failed".
+
+        Args:
+            now: The current time in Unix milliseconds.
+            error: The attempt's error. One that is not `retryable` fails the job permanently.
+        """
         again = error.retryable and self.attempts_made < self.max_attempts
         due = now + self._backoff_ms() if again else now
         return self.changed(
@@ -125,7 +151,11 @@ class JobRecord(Record):
         )
 
     def recovered(self, now: int) -> Self:
-        """After its lease has expired."""
+        """Returns a copy after the lease expired: "queued", or "failed" without attempts left.
+
+        Args:
+            now: The current time in Unix milliseconds.
+        """
         if self.attempts_made < self.max_attempts:
             return self.changed(state="queued", scheduledFor=now, updatedAt=now)
         message = "the runner died or stalled in the last attempt: raise max_attempts or lease_ms"

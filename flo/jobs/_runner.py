@@ -31,18 +31,18 @@ _logger = logging.getLogger("flo")
 
 @dataclass(frozen=True, kw_only=True)
 class Hooks:
-    """Functions, `def` or `async def`, that get a job's id and name.
+    """A runner's callbacks, `def` or `async def`. Each receives a job's id and name.
 
-    An error of `on_job_started` fails the attempt. The others are called after the outcome is
-    stored, and their errors end the tick.
+    An exception in `on_job_started` fails the attempt. The others are called after the outcome is
+    stored, and their exceptions end the current polling cycle.
     """
 
     on_job_started: Callable[[str, str], object] | None = None
     on_job_completed: Callable[[str, str], object] | None = None
     on_job_failed: Callable[[str, str, JobError], object] | None = None
-    """For each failed attempt."""
+    """Called after each failed attempt, with the job's id, name and error."""
     on_job_retry_scheduled: Callable[[str, str, float], object] | None = None
-    """Also gets the time of the retry."""
+    """Called with the job's id, its name, and the time of the retry in Unix milliseconds."""
     on_lease_recovered: Callable[[str, str], object] | None = None
 
     def __post_init__(self) -> None:
@@ -64,15 +64,9 @@ def _accepts(function: Callable[..., object], arguments: list[str]) -> bool:
 
 
 class Runner:
-    """Works on the stored jobs of a runtime; any number of runners may share them.
+    """Executes the stored jobs of a runtime. Any number of runners can share the jobs.
 
-    concurrency: jobs in a batch. The next batch starts when all of them have ended.
-    poll_interval_ms: the delay after each tick; at least 10.
-    lease_ms: how long after a runner's death its jobs are recovered; at least 1,000.
-    max_jobs_per_tick: by default `concurrency`.
-
-    `async with runner:` works in the background, and waits for the running handlers at its end.
-    Raises FlowliDriverError without a driver, and FlowliDefinitionError.
+    `async with runner:` polls in the background, and waits for the running handlers on exit.
     """
 
     def __init__(
@@ -85,6 +79,21 @@ class Runner:
         max_jobs_per_tick: int | None = None,
         hooks: Hooks | None = None,
     ) -> None:
+        """Creates a runner, without starting it.
+
+        Args:
+            flowli: The runtime from `define_jobs`.
+            concurrency: Jobs per batch (default 1). The next batch starts when all have ended.
+            poll_interval_ms: Milliseconds between polling cycles, at least 10 (default 1,000).
+            lease_ms: Milliseconds until a dead runner's jobs are recovered, at least 1,000 (default
+                30,000).
+            max_jobs_per_tick: Maximum jobs per polling cycle. Default: `concurrency`.
+            hooks: Callbacks for the start and outcome of each job.
+
+        Raises:
+            FlowliDriverError: The runtime has no driver.
+            FlowliDefinitionError: An argument is invalid.
+        """
         driver = check_runtime(flowli)._driver
         if driver is None:
             raise FlowliDriverError(
@@ -109,19 +118,24 @@ class Runner:
 
     @property
     def running(self) -> bool:
-        """Whether it was started, and not stopped since."""
+        """Whether the runner has been started and not stopped."""
         return not self._stopped.is_set()
 
     async def run_once(self) -> int:
-        """One tick: recovers expired leases, makes jobs of due schedules, and works on due jobs.
+        """Polls once: recovers expired leases, enqueues scheduled jobs, and executes due jobs.
 
-        Returns the number of attempts, failed ones included; 0 during another tick. Raises the
-        errors of driver and hooks, and FlowliStrategyError for a job that the runtime lacks.
+        Exceptions of the driver and the hooks propagate.
+
+        Returns:
+            The number of attempts, including failed ones; 0 if another poll is in progress.
+
+        Raises:
+            FlowliStrategyError: A stored job is not defined in this runtime.
         """
         return await self._tick(asyncio.Event())
 
     async def start(self) -> None:
-        """Awaits one tick, and goes on in the background, where errors are logged."""
+        """Completes one polling cycle, then polls in the background, where errors are logged."""
         if self.running:
             return
         stopped = self._stopped = asyncio.Event()
@@ -133,14 +147,17 @@ class Runner:
         self._poll_in_background(stopped, self._poll_ms)
 
     async def stop(self) -> None:
-        """Takes no more jobs. Running handlers go on, and are not awaited."""
+        """Stops fetching jobs. Running handlers continue, and are not awaited."""
         self._stopped.set()
 
     async def run(self) -> None:
-        """Works until `stop`, SIGTERM or Ctrl-C, and then waits for the running handlers.
+        """Executes jobs until `stop`, SIGTERM or Ctrl-C, then waits for the running handlers.
 
-        It goes on after outages. Raises NotConnectedError once a FloClient is closed, and
-        UnauthorizedError once its key is not enough.
+        The runner survives outages.
+
+        Raises:
+            NotConnectedError: The driver's `FloClient` was closed.
+            UnauthorizedError: Its API key is invalid, or lacks a permission.
         """
         loop = asyncio.get_running_loop()
 

@@ -18,8 +18,11 @@ _Other = TypeVar("_Other")
 
 
 class Runtime:
-    """What `define_jobs` returns. Each job is an attribute under its key; `runtime[job]` is the
-    same with the job's types. `sync` has it all for blocking code."""
+    """A set of jobs bound to a context and a driver, from `define_jobs`.
+
+    Access a job as `runtime.<key>`, or with its types as `runtime[job]`. `runtime.sync` has the
+    same interface for blocking code.
+    """
 
     def __init__(self, by_key: dict[str, BoundJob[Any, Any]], driver: Driver | None) -> None:
         self._by_key = by_key
@@ -59,14 +62,18 @@ class SyncRuntime:
 
 
 class RuntimeFactory(Generic[Context]):
-    """Makes a runtime. Nothing is global: a program may have several.
+    """Creates a `Runtime`: `define_jobs(jobs, ...)`. A program may have several independent ones.
 
-    jobs: a dict by key, a list, a module, or a function that gets `job` and returns one of these.
-    context: the `ctx` of handlers, or a function that makes one for each invocation.
-    driver: where jobs are stored; `run` needs none.
-    defaults: attempts and backoff.
+    Args:
+        jobs: A dict by key, a list, a module, or a function that receives `job` and returns one of
+            these.
+        context: The handlers' `ctx`, or a function that creates one for each invocation.
+        driver: The storage for jobs. Not needed for `run`.
+        defaults: The default attempt limit and backoff.
 
-    Raises FlowliDefinitionError, FlowliDriverError.
+    Raises:
+        FlowliDefinitionError: `jobs` or `defaults` is invalid, or two jobs have the same name.
+        FlowliDriverError: `driver` is not a `Driver`.
 
     Example:
         from flo.jobs import define_jobs, job
@@ -107,7 +114,11 @@ class RuntimeFactory(Generic[Context]):
         return Runtime(by_key, driver)
 
     def with_context(self, kind: type[_Other]) -> "RuntimeFactory[_Other]":
-        """The same, and a type checker makes sure that the context and the jobs fit this type."""
+        """Returns a `define_jobs` for which type checkers verify the context and the jobs.
+
+        Args:
+            kind: The context's type. It is not checked at run time.
+        """
         return RuntimeFactory()
 
 

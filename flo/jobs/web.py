@@ -17,8 +17,10 @@ _T = TypeVar("_T")
 
 
 class JobsMiddleware:
-    """For Starlette and FastAPI: `app.add_middleware(JobsMiddleware, flowli=flowli)` sets
-    `request.state.flowli`."""
+    """Starlette and FastAPI middleware that provides a job runtime as `request.state.flowli`.
+
+    Add it with `app.add_middleware(JobsMiddleware, flowli=flowli)`. `key` renames the attribute.
+    """
 
     def __init__(
         self, app: Callable[..., Awaitable[None]], flowli: Runtime, *, key: str = "flowli"
@@ -36,7 +38,13 @@ class JobsMiddleware:
 
 
 def jobs_dependency(flowli: Runtime) -> Callable[[], Awaitable[Runtime]]:
-    """For FastAPI: `Annotated[Runtime, Depends(jobs_dependency(flowli))]`."""
+    """Returns a FastAPI dependency that provides a job runtime.
+
+    Use it as `Annotated[Runtime, Depends(jobs_dependency(flowli))]`.
+
+    Args:
+        flowli: The runtime from `define_jobs`.
+    """
     check_runtime(flowli)
 
     async def get_runtime() -> Runtime:
@@ -47,7 +55,9 @@ def jobs_dependency(flowli: Runtime) -> Callable[[], Awaitable[Runtime]]:
 
 
 class FlaskJobs:
-    """A Flask extension, which sets `g.flowli` in each request, and `app.extensions["flowli"]`."""
+    """A Flask extension that provides a job runtime as `g.flowli` in each request, and as
+    `app.extensions["flowli"]`. `key` renames both.
+    """
 
     def __init__(self, flowli: Runtime, app: Any = None, *, key: str = "flowli") -> None:
         self._runtime = check_runtime(flowli)
@@ -56,7 +66,11 @@ class FlaskJobs:
             self.init_app(app)
 
     def init_app(self, app: Any) -> None:
-        """For an application that is made later than the extension."""
+        """Registers the extension with an application that was not passed to the constructor.
+
+        Args:
+            app: The Flask application.
+        """
         from flask import g
 
         app.extensions[self._key] = self._runtime
@@ -66,7 +80,12 @@ class FlaskJobs:
 def django_jobs(
     flowli: Runtime, *, key: str = "flowli"
 ) -> Callable[[Callable[..., _T]], Callable[..., _T]]:
-    """For Django: sets `request.flowli`. The result is a view decorator, and also a middleware."""
+    """Returns a Django view decorator, also usable as middleware, that provides a job runtime.
+
+    Args:
+        flowli: The runtime from `define_jobs`.
+        key: The request attribute to set (default "flowli").
+    """
     check_runtime(flowli)
 
     def decorate(view: Callable[..., _T]) -> Callable[..., _T]:
@@ -85,8 +104,16 @@ def django_jobs(
 def with_jobs(
     flowli: Runtime, *, key: str = "flowli"
 ) -> Callable[[Callable[..., _T]], Callable[..., _T]]:
-    """Decorates a route of any framework, or any function: its last parameter, `flowli`, gets the
-    runtime, and is hidden from the framework."""
+    """Returns a decorator that passes a job runtime to a route of any framework, or any function.
+
+    Args:
+        flowli: The runtime from `define_jobs`.
+        key: The name of the function's last parameter, which receives the runtime and is hidden
+            from the framework (default "flowli").
+
+    Raises:
+        FlowliDefinitionError: The decorated function has no such parameter.
+    """
     check_runtime(flowli)
 
     def decorate(function: Callable[..., _T]) -> Callable[..., _T]:

@@ -64,16 +64,19 @@ def create_app(
 ) -> Application:
     """Returns Flo's HTTP API and console as an ASGI application.
 
-    client: serves the requests. It is opened if it is not open, and then closed at shutdown.
-        Whoever reaches the application has the permissions of this client's key.
-    node: the node that the application runs in; without one, routes about it answer 501.
-    origins: sites whose pages may send requests, as "https://shop.example".
-    hosts: the names of this server, beside IP addresses and localhost.
-    body_bytes_max: a longer body gets 413.
-    requests_max, address_requests_max: requests at once, in all and from one address, without
-        those that wait or follow. Further ones get 503 and 429.
+    Args:
+        client: The client that serves the requests. If it is not open, it is opened, and closed at
+            shutdown. Anyone who can reach the application has the permissions of its key.
+        node: The node that hosts the application. Without one, routes about it respond with 501.
+        origins: Sites whose pages may send requests, such as "https://shop.example".
+        hosts: Accepted host names, besides IP addresses and localhost.
+        body_bytes_max: Maximum request body in bytes (default 1 MiB). Larger ones get 413.
+        requests_max: Maximum concurrent requests (default 1,024), not counting long polls and event
+            streams. Further ones get 503.
+        address_requests_max: The same limit per client address (default 256). Further ones get 429.
 
-    Raises ValueError for an origin or a host in another form, or a limit below 1.
+    Raises:
+        ValueError: An origin or host is malformed, or a limit is below 1.
     """
     if min(body_bytes_max, requests_max, address_requests_max) < 1:
         raise ValueError("body_bytes_max, requests_max and address_requests_max are at least 1")
