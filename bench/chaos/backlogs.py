@@ -192,11 +192,11 @@ class ListBacklog(Backlog):
             return replies[0]
 
         try:
-            # A pop whose reply is lost would lose its item.
+            # It reads each item first, since the reply to a pop may be lost.
             while item := await call("LINDEX", self.name, "-1"):
                 self._note(item)
                 await call("HSET", "unacked", self.name, item)
-                await call("LREM", self.name, "-1", item)
+                await runs("RPOP", self.name)
                 await call("HDEL", "unacked", self.name)
         finally:
             await link.close()
