@@ -111,7 +111,8 @@ LEVELS: tuple[Level, ...] = (
     Level(
         20,
         "0.18.0",
-        "The formats of level 19.",
+        "Large Redis strings are stored in chunks; queues count their bytes; queues and namespaces"
+        " can have limits; nodes exchange log marks.",
     ),
 )
 """All levels that this program knows, in order."""

@@ -8,6 +8,7 @@ import logging
 import multiprocessing
 import os
 import resource
+import runpy
 import signal
 import sys
 from collections.abc import Callable, Sequence
@@ -22,7 +23,6 @@ from cluster.config.limits import Limits
 from cluster.errors import NodeFailedError, StartError
 from cluster.process import EXIT_FAILED
 from cluster.storage.wal_config import WalConfig
-from flo.cli import main
 
 _LIMITS = Limits(
     value_bytes_max=16 << 10, batch_bytes_max=16 << 10, log_bytes_max=192 << 10, takeover_wait_s=0.5
@@ -43,7 +43,9 @@ def run(log: Path, function: Callable[[Any], None], argument: object) -> None:
 
 
 def call_flo(arguments: Sequence[str]) -> None:
-    main(arguments, prog_name="flo")
+    """As `python -m flo.cli`, in this process."""
+    sys.argv[1:] = arguments
+    runpy.run_module("flo.cli", run_name="__main__")
 
 
 def exec_flo(arguments: Sequence[str]) -> None:

@@ -74,6 +74,9 @@ spec:
               value: required
             - name: FLO_LOG_FORMAT
               value: json
+            # A node cannot see a request in its cgroup.
+            - name: FLO_LIMITS_MEMORY_BYTES_MAX
+              value: 1536MiB
           ports:
             - {name: client, containerPort: 9000}
             - {name: ironflow, containerPort: 9123}
@@ -104,7 +107,7 @@ spec:
           secret:
             secretName: flo
             defaultMode: 0440
-        # `flo backup check --replay`, `flo export --from` and `flo import` restore the data here.
+        # `flo backup check`, `flo export --from` and `flo import` restore the data here.
         - name: tmp
           emptyDir:
             sizeLimit: 40Gi
