@@ -7,10 +7,10 @@ rows were checked.
 import logging
 from typing import TYPE_CHECKING
 
-from cluster.control.topology import CONTROL
 from cluster.state.errors import CorruptState
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.upkeep.space import space_of
+from flo.wire.messages.member import CONTROL
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
