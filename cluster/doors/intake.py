@@ -63,7 +63,7 @@ class Intake:
         """The connection that may read even so: otherwise no request might ever be completed."""
         self._watched: dict[Sender, int] = {}
         """What each reading connection held when the timer started, without those that have
-        completed a request since."""
+        completed a request since, or were stopped."""
         self._watch_timer: asyncio.TimerHandle | None = None
         self.held_bytes = 0
 
@@ -127,6 +127,7 @@ class Intake:
             self._favoured = sender
             return True
         self._unread[sender] = None
+        self._watched.pop(sender, None)
         return False
 
     def forget(self, sender: Sender) -> None:

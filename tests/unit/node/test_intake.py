@@ -224,3 +224,14 @@ def test_stalled_request_is_kept_while_no_other_waits() -> None:
     assert len(bench.loop.timers) == 1
     assert not holder.ended
     assert not first.ended
+
+
+def test_a_connection_is_not_blamed_for_the_time_in_which_it_may_not_read() -> None:
+    bench = Bench()
+    first, second = FakeSender(bench, "1", 1), FakeSender(bench, "2", 1)
+    second.hold(2 * READ_BYTES)
+    first.hold(MAX)
+    second.hold(2 * READ_BYTES + 1000)
+    first.hold(2 * MAX)
+    bench.loop.timers[0].callback()
+    assert (second.may_read, second.ended) == (False, False)
