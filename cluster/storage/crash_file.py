@@ -10,10 +10,13 @@ from __future__ import annotations
 import faulthandler
 import logging
 import os
+import weakref
 from contextlib import suppress
+from io import FileIO
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
 _log = logging.getLogger(__name__)
@@ -31,7 +34,8 @@ class CrashFile:
     def __init__(self, data_dir: Path) -> None:
         self._path = data_dir / NAME
         self._descriptor: int | None = None
-        self._has_handler = False
+        self._target: Callable[[], object] | None = None
+        """A weak reference to the handler's file, which ends when the handler is replaced."""
         self._found = b""
         with suppress(OSError), self._path.open("rb") as file:
             self._found = file.read(16 * _BYTES).strip(b"\x00")
@@ -50,13 +54,14 @@ class CrashFile:
             os.pwrite(self._descriptor, mark.ljust(_BYTES, b"\x00"), 0)
             os.ftruncate(self._descriptor, _BYTES)
             if not mark:
-                faulthandler.enable(self._descriptor)
-                self._has_handler = True
+                target = FileIO(self._descriptor, "w", closefd=False)
+                faulthandler.enable(target)
+                self._target = weakref.ref(target)
 
     def close(self) -> None:
         if self._descriptor is None:
             return
-        if self._has_handler:
+        if self._target is not None and self._target() is not None:
             faulthandler.disable()
         os.close(self._descriptor)
         self._descriptor = None

@@ -23,6 +23,17 @@ resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 CrashFile(pathlib.Path(sys.argv[1])).watch()
 os.kill(os.getpid(), int(sys.argv[2]))
 """
+LATER_HANDLER = """
+import faulthandler, pathlib, sys
+from cluster.storage.crash_file import CrashFile
+for is_replaced in (False, True):
+    crash = CrashFile(pathlib.Path(sys.argv[1]))
+    crash.watch()
+    if is_replaced:
+        faulthandler.enable()
+    crash.close()
+    assert faulthandler.is_enabled() == is_replaced
+"""
 
 
 def end_by(folder, number):
@@ -63,3 +74,9 @@ def test_without_the_handler_every_second_unclean_end_counts(tmp_path):
         each.close()
     assert [each.has_crashed for each in runs] == [False, False, True, False, True]
     assert faulthandler.is_enabled()
+
+
+@pytest.mark.extended
+def test_a_handler_that_the_application_has_enabled_later_stays(tmp_path):
+    surroundings = child_environment(PYTHONFAULTHANDLER="", PYTHONDEVMODE="")
+    subprocess.run([sys.executable, "-c", LATER_HANDLER, tmp_path], env=surroundings, check=True)
