@@ -16,6 +16,7 @@ from cluster.primitives.redis.rounds import EFFECTS
 from cluster.primitives.table import new_machine
 from cluster.state.commands import encode_entry
 from cluster.state.overlay import Overlay
+from cluster.state.sessions import lacks_content
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -61,7 +62,11 @@ class Screening:
         """The retry of an applied command gets its result, unless that has to be read from rows."""
         session, sequence = cast(int, command[1]), cast(int, command[2])
         is_kept = session != 0 and command[0] not in EXPANSIONS
-        waiter.on_result((self._replica.recall(session, sequence) if is_kept else None) or refusal)
+        known = self._replica.recall(session, sequence) if is_kept else None
+        if known is not None and lacks_content(known):
+            waiter.on_unknown()
+        else:
+            waiter.on_result(known or refusal)
 
     def _fails(self, commands: list[Command]) -> bool:
         replica = self._replica

@@ -231,7 +231,7 @@ class Sessions:
         return None
 
     def _whole(self, session_id: int, sequence: int, result: Result) -> Result:
-        if len(result) != 4 or result[1] is not _IN_ROW:
+        if not lacks_content(result):
             return result
         key = _RESULTS_KEY.pack(session_id, result[3])
         row = self._txn.get(Table.RESULTS, key)
@@ -378,6 +378,11 @@ class Sessions:
         if self._tokens.get(session.token) == session.id:
             del self._tokens[session.token]
         self._txn.delete(Table.SESSIONS, _SESSION_KEY.pack(session.id))
+
+
+def lacks_content(result: Result) -> bool:
+    """Whether a result of `Sessions.recall` is only a reference to its row."""
+    return len(result) == 4 and result[1] is _IN_ROW
 
 
 def _bytes_in(result: Result) -> int:

@@ -2,6 +2,7 @@
 
 import asyncio
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,8 +16,12 @@ from cluster.engine.ironflow.large_replies import ReplyPermit, reply_grows_to
 from cluster.errors import ConfigError
 from cluster.gate.refusals import SCANS_FULL
 from cluster.partition.long_reads import MEMORY_WAIT_S
+from cluster.partition.reads import DAMAGED_ROW
+from cluster.partition.screening import Screening
 from cluster.primitives.redis.replies import bulks
-from cluster.state.commands import REPLIES
+from cluster.primitives.redis.rounds import EFFECTS
+from cluster.state.commands import OPEN_SESSION, REPLIES
+from cluster.state.packing import pack
 from cluster.state.sessions import Sessions
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.wal_config import WalConfig
@@ -178,6 +183,25 @@ def test_a_large_result_of_a_session_is_read_from_its_row(tmp_path):
         assert sessions.admit(number, 2, 2) is None
         assert sessions._sessions[number].nbytes == 0
     store.close()
+
+
+def test_a_degraded_replica_does_not_answer_a_retry_with_a_result_that_lacks_its_content():
+    cluster = SmallCluster(owners=(1,), nodes=(1,), wal_config=WalConfig(segment_bytes=8 * MIB))
+    partition, waiter = cluster.nodes[1].partitions[0], Mock()
+
+    def submit(*command):
+        partition.submit(command, 10, waiter)
+        cluster.nodes[1].turns.request(partition)
+        cluster.settle()
+
+    submit(OPEN_SESSION, 0, 0, 0, 7)
+    session = waiter.on_result.call_args.args[0][1]
+    result = pack((0, REPLIES, (bytes(2 * MIB),)))
+    command = (EFFECTS, session, 1, 0, b"db0", 0, 0, b"", result, MIB)
+    submit(*command)
+    waiter.reset_mock()
+    Screening(partition.replica, 0, 0)._refuse(command, waiter, DAMAGED_ROW)
+    assert [each[0] for each in waiter.method_calls] == ["on_unknown"]
 
 
 @pytest.mark.parametrize(
