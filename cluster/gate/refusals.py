@@ -270,6 +270,10 @@ NO_SPACE = (
     b" names the largest queues, streams and namespaces",
 )
 """The result of a command that would use the reserve."""
+TOO_MANY_DELETES = (
+    int(Reason.WRITES_STOPPED),
+    b"the disk is too full to delete so many keys or elements at once: delete 1000 at a time",
+)
 MEMORY_FULL = (
     int(Reason.SHARD_BUSY),
     b"other large reads have used up the leader's memory budget (memory_bytes_max): try again"

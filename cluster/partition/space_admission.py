@@ -10,13 +10,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.gate.refusals import NO_SPACE
+from cluster.gate.refusals import NO_SPACE, TOO_MANY_DELETES
+from cluster.levels import LARGE_REDIS
 from cluster.partition.cluster_usage import ClusterUsage
 from cluster.partition.reads import Waiter
 from cluster.primitives.growth import DATA, NONE, WORK, growth_of
 from cluster.primitives.kv.queries import EXISTS
 from cluster.primitives.redis import growth as redis
-from cluster.primitives.redis.running import decode
+from cluster.primitives.redis.rounds import EFFECTS
+from cluster.primitives.redis.running import NOT_YET, decode
 from cluster.state.commands import REPLIES
 from cluster.state.packing import pack
 from flo.wire.messages.redis import ATOMIC, REDIS_TAKE, REDIS_WRITE, SCRIPTED
@@ -36,6 +38,8 @@ if TYPE_CHECKING:
 _CREDIT_PER_TAKE: Final = 1024
 _CREDIT_MAX: Final = 4 << 20
 _WORD_BYTES: Final = 16
+_PAGE_BYTES: Final = 4096
+_DELETES_MIN: Final = 1024
 _EMPTY_REPLIES: Final = (b"$-1", b"*-1", b"*0", b"~0", b"_", b":0", b"-")
 
 
@@ -70,6 +74,8 @@ class SpaceAdmission:
         self._read = read
         self._credit: dict[bytes, int] = {}
         """By namespace, the bytes that Redis consumers may write for what they have taken."""
+        self._queued_deletes = 0
+        """Rows that the commands for the next entry delete by name."""
 
     def growth_max(self, size: int = 0) -> int:
         """The highest growth that a reachable majority has space for."""
@@ -123,14 +129,21 @@ class SpaceAdmission:
     def note_applied(self, commands: Sequence[Any], results: Sequence[Any]) -> None:
         """Credits Redis takes: many consumers record a job elsewhere after they have popped it."""
         for command, result in zip(commands, results, strict=True):
-            if command[0] in (REDIS_WRITE, REDIS_TAKE) and result[:2] == (0, REPLIES):
-                if not (self.budget.full or self.usage.is_full(self._replica.quotas, command[4])):
-                    self._credit.pop(command[4], None)
-                    continue
+            if command[0] not in (REDIS_WRITE, REDIS_TAKE, EFFECTS) or result[:2] != (0, REPLIES):
+                continue
+            if not (self.budget.full or self.usage.is_full(self._replica.quotas, command[4])):
+                self._credit.pop(command[4], None)
+            elif command[0] == EFFECTS:
+                if command[7] and redis.has_any(decode(command[7]) or (), redis.TAKES - redis.POPS):
+                    self._add_credit(command[4], 0)
+            else:
                 for words, reply in zip(decode(command[6]) or (), result[2], strict=False):
                     if redis.name_of(words) in redis.TAKES and not reply.startswith(_EMPTY_REPLIES):
-                        credit = min(self._credit.get(command[4], 0), _CREDIT_MAX)
-                        self._credit[command[4]] = credit + len(reply) + _CREDIT_PER_TAKE
+                        self._add_credit(command[4], len(reply))
+
+    def _add_credit(self, namespace: bytes, nbytes: int) -> None:
+        credit = min(self._credit.get(namespace, 0), _CREDIT_MAX)
+        self._credit[namespace] = credit + nbytes + _CREDIT_PER_TAKE
 
     def forget_credit(self) -> None:
         self._credit.clear()
@@ -142,10 +155,18 @@ class SpaceAdmission:
         get no reply are sent again."""
         namespace, commands = command[4], decode(command[6]) or ()
         units = [commands] if command[5] & ATOMIC else [(words,) for words in commands]
-        count = 0
-        while count < len(units) and self._admits(namespace, units[count], most, pays=True):
+        count, storable = 0, self._storable(units)
+        while count < storable and self._admits(namespace, units[count], most, pays=True):
             count += 1
-        if count == len(units):
+        self._queued_deletes += sum([redis.named_deletes(each) for each in units[:count]])
+        if units and not storable and self._queued_deletes:
+            self._refuse(command, size, waiter, NOT_YET)
+        elif units and not storable:
+            first = (0, REPLIES, (redis.reply_of(TOO_MANY_DELETES),))
+            self._refuse(command, size, waiter, TOO_MANY_DELETES if len(units) == 1 else first)
+        elif count == len(units):
+            if command[5] & ATOMIC and self._must_remove(namespace, commands):
+                command = (*command[:5], command[5] | SCRIPTED, *command[6:])
             self.add(command, size, waiter)
         elif count:
             self.add((*command[:6], pack(commands[:count]), *command[7:]), size, waiter)
@@ -154,6 +175,26 @@ class SpaceAdmission:
                 count += 1
             replies = (0, REPLIES, (redis.reply_of(refusal),) * count)
             self._refuse(command, size, waiter, refusal if count == len(units) else replies)
+
+    def _storable(self, units: Sequence[Sequence[Words]]) -> int:
+        """How many of them the next entry may have. Each deleted row may copy a page, and an entry
+        whose changes cannot be stored stops its partition."""
+        if not (self._commands.are_queued or self._commands.deferred):
+            self._queued_deletes = 0
+        left = max(0, max(_DELETES_MIN, self.budget.left // _PAGE_BYTES) - self._queued_deletes)
+        for count, commands in enumerate(units):
+            left -= redis.named_deletes(commands)
+            if left < 0:
+                return count
+        return len(units)
+
+    def _must_remove(self, namespace: bytes, commands: Sequence[Words]) -> bool:
+        """Whether a transaction is admitted only for a removal, which may find nothing. It then
+        runs like a script, and is judged by its effects."""
+        if self._replica.level < LARGE_REDIS or redis.has_any(commands, redis.POPS):
+            return False
+        others = [words for words in commands if redis.name_of(words) not in redis.TAKES]
+        return len(others) < len(commands) and not self._admits(namespace, others, WORK, pays=True)
 
     def _admits(
         self, namespace: bytes, commands: Sequence[Words], most: int, *, pays: bool = False

@@ -2,13 +2,19 @@
 
 import asyncio
 import sys
+from contextlib import suppress
 from functools import partial
+from random import Random
 from subprocess import PIPE, STDOUT
+
+import pytest
+from redis import Redis, ResponseError
 
 from bench.chaos.backlog_faults import is_full
 from bench.chaos.backlogs import BACKLOGS, ITEM_BYTES, QueueBacklog
 from bench.chaos.reach import Reach
 from bench.harness.isolated_env import installed, run_apart
+from cluster import Node, NodeConfig
 from tests.compat.javascript import start_node
 from tests.compat.kit import PROGRAMS
 from tests.compat.redis_apps import PACKAGES
@@ -70,14 +76,49 @@ async def backup_while_full(cluster):
             code, output = await flo(*words)
             assert code == 0, output
         copied = sum(each.stat().st_size for each in backup.rglob("*.snapshot"))
-        assert copied > len(backlog.accepted) * ITEM_BYTES
+        saved = set(backlog.accepted)
+        assert copied > len(saved) * ITEM_BYTES
 
         async def names_the_queue():
+            await backlog.fill(partial(is_full, cluster))  # A shorter log may have made space.
             output = (await flo("doctor", "--host", cluster.endpoints))[1]
             return "at its reserve" in output and backlog.name in output
 
         await eventually("the doctor names the queue", names_the_queue)
         await backlog.empty(cluster.partitions)
+    restored = cluster.directory / "restored"
+    code, output = await flo("restore", backup, "--data-dir", restored)
+    assert code == 0, output
+    async with Node(NodeConfig(restored, listen="127.0.0.1:0", peer_listen="127.0.0.1:0")) as node:
+        client, found = node.client(), set()
+        while messages := (await client.queue.dequeue(backlog.name, 16)).messages:
+            found |= {int(each.payload) for each in messages}
+            await client.queue.ack(backlog.name, [each.seq for each in messages])
+    assert found >= saved
+
+
+async def scattered_deletes(cluster):
+    """Each delete of a small row copies a page, and frees none for a long time."""
+    await begin_on_small_volumes(cluster, [1])
+    keys = []
+    with Redis("127.0.0.1", cluster.client_ports[1], socket_timeout=60) as redis:
+        # The node is also full for a moment while it has its first, large segment.
+        while len(keys) < 150_000 or not await is_full(cluster):
+            await asyncio.sleep(0.02)
+            with suppress(ResponseError):
+                batch = [b"%08d" % (len(keys) + number) for number in range(1000)]
+                redis.mset(dict.fromkeys(batch, bytes(100)))
+                keys += batch
+        Random(1).shuffle(keys)
+        async with Reach(cluster.endpoints).client(PATIENCE_MS) as client:
+            with pytest.raises(ResponseError, match="1000 at a time"):
+                redis.delete(*keys[:20_000])
+            while keys:
+                with suppress(ResponseError):  # A store may have to wait for a checkpoint.
+                    redis.delete(*keys[-1000:])
+                    del keys[-1000:]
+            assert redis.dbsize() == 0
+            await client.kv.put("key", b"written")
 
 
 async def one_small_volume(cluster):

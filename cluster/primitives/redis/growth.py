@@ -33,6 +33,9 @@ TAKES: Final = _names(
     " rpoplpush smove spop srem xack xautoclaim xclaim xreadgroup zmpop zpopmax zpopmin zrem"
 )
 """These mark a transaction or a script as a consumer's. Producers use deletes and trims too."""
+POPS: Final = TAKES - _names("lrem srem xack zrem")
+"""The takes that producers do not use."""
+_DELETES_BY_NAME: Final = _names("del hdel srem unlink xack xdel zrem")
 PUSHES: Final = _names("linsert lpush lpushx rpush rpushx xadd")
 ADDING: Final = PUSHES | _names(
     "append bitfield bitop copy decr decrby geoadd geosearchstore getset hincrby hincrbyfloat"
@@ -88,6 +91,11 @@ def growth_of_all(commands: Sequence[Words]) -> int:
     """Of a transaction, or of the effects of a script."""
     growth = max([NONE, *[growth_of(words) for words in commands]])
     return WORK if growth == DATA and has_any(commands, TAKES) else growth
+
+
+def named_deletes(commands: Sequence[Words]) -> int:
+    """About the number of keys and elements that they delete by name."""
+    return sum([len(words) - 1 for words in commands if name_of(words) in _DELETES_BY_NAME])
 
 
 def has_any(commands: Sequence[Words], names: frozenset[str]) -> bool:

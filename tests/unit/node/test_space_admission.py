@@ -60,6 +60,39 @@ def test_a_script_is_judged_by_its_effects(cluster, space):
     assert client("GET n") == client("ECHO 1")
 
 
+def test_a_removal_of_nothing_makes_no_consumer(cluster, space):
+    client = Connection(cluster)
+    client("ZADD due 1 job")
+    space.budget.full[1] = WORK
+    move = ("MULTI", "ZREM due job", "LPUSH l job", "EXEC")
+    assert [refusals(client, *move)[-1] for _ in range(2)] == [False, True]
+    assert client("LLEN l") == client("EXISTS l")
+    assert not any(refusals(client, "MULTI", "ZREM due job", "HSET busy job 1", "EXEC"))
+
+
+def test_a_delete_that_may_copy_more_pages_than_fit_is_refused(cluster, space):
+    client, many = Connection(cluster), ["DEL", *range(2000)]
+    client("SET 1999 1")
+    space.budget.full[1], space.budget.left = WORK, 0
+    assert refusals(client, many[:1001], many, "DEL a") == [False, True, False]
+    assert "1000 at a time" in client("MULTI", many[:1001], many[:1001], "EXEC").message
+    space.budget.left = 16 * MIB
+    assert client(many) == 1
+
+
+def test_deletes_of_several_clients_get_separate_entries(cluster, space):
+    clients = [Connection(cluster) for _ in range(3)]
+    clients[0]("SET 1 1")
+    space.budget.full[1], space.budget.left = WORK, 0
+    before, delete = space.group.last_index, ["DEL", *range(1000)]
+    clients[0].send(delete)
+    clients[1].send(delete)
+    clients[2].send("MULTI").send(delete).send("EXEC")
+    cluster.settle()
+    assert [each.replies[-1] for each in clients] == [1, 0, [0]]
+    assert space.group.last_index == before + 3
+
+
 def test_a_consumer_may_record_what_it_has_popped(cluster, space):
     client, job = Connection(cluster), "x" * 5000
     client(f"RPUSH l {job}")
