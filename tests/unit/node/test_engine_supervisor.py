@@ -101,7 +101,7 @@ def test_a_child_gets_the_files_and_the_path_of_its_node_and_no_secret():
     settings = json.loads(command[4])
     assert (settings["tls"], command[5:]) == (["a.pem", "a.key", "ca.pem"], sys.path)
     told = {"tls", "worker", "parent", "as_json", "origins", "hosts", "folder", "member"}
-    assert settings.keys() == {*told, "log_level"}
+    assert settings.keys() == {*told, "log_level", "memory_bytes"}
 
 
 async def test_a_child_waits_for_a_node_that_stands_still_but_not_for_one_that_refuses(monkeypatch):

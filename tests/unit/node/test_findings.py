@@ -283,6 +283,7 @@ CASES = [
     (_nodes(vitals=Vitals(space="full")), "disk_full", "the disk of node 3 is at its reserve"),
     (_nodes(vitals=Vitals(frozen=(1, 2))), "cluster_frozen", "partitions 1 and 2: frozen"),
     (_nodes(vitals=Vitals(full_maps=(1,))), "map_full", "node 3 takes no writes for"),
+    (_nodes(vitals=Vitals(duplicates=(2,))), "node_duplicated", "node 2 runs twice"),
     (_nodes(vitals=Vitals(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),
     (
         _nodes(vitals=Vitals(engine_failures=3, engine_ending="was killed by SIGSEGV")),
