@@ -7,8 +7,10 @@ from typing import TypeAlias
 
 import click
 
+from flo._util.api_keys import looks_like_key
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
+from flo.cli.common.credentials import KEY_FLAG
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo
@@ -40,6 +42,12 @@ def check_selection(run_id: str | None, filters: Filters, *, dry_run: bool) -> N
 
 
 def change_all(settings: Settings, verb: str, change: Change, *, dry_run: bool) -> None:
+    # An open cluster ignores it, and the runs of all keys would be selected.
+    if KEY_FLAG in settings.key_flags and not looks_like_key(settings.key_flags[KEY_FLAG]):
+        raise click.UsageError(
+            f"--key before `{verb}` is the API key, and this value is not one. To select runs by"
+            f" their key, put --key after `{verb}`"
+        )
     is_text = settings.output_format == "text"
     latest: BulkResult | None = None
     told_s = time.monotonic()

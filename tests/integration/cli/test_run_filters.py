@@ -58,6 +58,9 @@ def test_only_ended_runs_are_deleted(live, client, monkeypatch):
     runs = [client.start("a", key=str(number)) for number in range(3)]
     assert all(run.cancel() for run in runs[1:])
     assert live("run", "delete").exit_code == 2
+    for verb in ("delete", "cancel", "retry"):
+        refused = live("--key", "1", "run", verb, "--function", "a")
+        assert (refused.exit_code, "is the API key" in refused.stderr) == (2, True)
     assert live.text("run", "delete", "--function", "a", "--dry-run") == "would delete 2 runs\n"
     assert live.json("run", "delete", "--function", "a")["changed"] == 2
     assert [each.key for each in client.runs.list("a")] == ["0"]
