@@ -1,13 +1,15 @@
 """What --at means."""
 
 import time
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime
+from tempfile import TemporaryDirectory, TemporaryFile
 
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from cluster.storage.lmdb_store import LmdbStore
 from flo._backup.files import NewFile
 from flo._backup.manifests import Cut, Part, Snapshot, stamp_of, write_manifest
 from flo._util.display import moment
@@ -96,12 +98,24 @@ def test_any_text_is_a_time_that_can_be_shown_or_is_refused(pieces):
         assert at_ms > 0
 
 
+def _empty_state():
+    with TemporaryDirectory() as folder, TemporaryFile() as file:
+        with closing(LmdbStore(folder, boot_id=None)) as store:
+            store.copy_to(file.fileno())
+        file.seek(0)
+        return file.read()
+
+
 def _backup(directory, *times):
+    state = _empty_state()
     for at_ms in map(_ms, times):
         (folder := directory / stamp_of(at_ms)).mkdir()
         with NewFile(folder / "new") as file:
             name = file.publish(stamp_of(at_ms), ".log").name
-        part = Part(0, 1, 1, 0, 0, "", Snapshot(name, 1, 0))
+        with NewFile(folder / "new") as file:
+            file.write(state)
+            snapshot = Snapshot(file.publish("0", ".snapshot").name, 0, len(state))
+        part = Part(0, 0, 0, 0, 0, "", snapshot)
         write_manifest(folder, Cut("id", 1, at_ms, "", name, (part,)))
 
 

@@ -30,6 +30,7 @@ from tests.integration.kit import eventually
 from tests.integration.monitor import test_backups as of_backups
 from tests.integration.monitor import test_compaction as of_compaction
 from tests.integration.monitor import test_members as of_members
+from tests.integration.monitor import test_verify as of_verify
 from tests.integration.monitor.watched import ACTING, Watched, repeating
 from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
 from tests.support.systems import linux_only
@@ -43,6 +44,7 @@ def test_every_row_has_its_test() -> None:
         *vars(of_backups),
         *vars(of_members),
         *vars(of_compaction),
+        *vars(of_verify),
     }
     assert not [row.code for row in TABLE if f"test_{row.code}" not in tests]
 
