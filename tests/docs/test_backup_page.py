@@ -14,6 +14,9 @@ LAST = "One node left"
 @pytest.mark.timeout(900)
 def test_the_cases(programs, tmp_path):
     run_cases(PAGE, CONTINUOUS, LAST, programs, tmp_path)
+    uploaded = [each.read_bytes() for each in (tmp_path / "storage").rglob("*") if each.is_file()]
+    assert uploaded
+    assert not any(b"greeting" in each for each in uploaded), "the upload is not encrypted"
 
 
 @pytest.mark.timeout(300)

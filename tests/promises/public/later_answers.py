@@ -93,6 +93,8 @@ def _functions(run):
     run("run show", started)
     run("run history", started)
     run("run ls", "confirm")
+    if run.has("run delete"):
+        run("run delete", "--state", "completed", "--dry-run")
     if run.has("run cancel --function"):
         for verb in ("cancel", "retry"):
             run(f"run {verb}", "--function", "confirm", "--dry-run", case="a filter")
