@@ -24,8 +24,14 @@ async def _connected(endpoint):
             await writer.wait_closed()
 
 
+async def _in_time(call):
+    """Before Python 3.12, `wait_for` drops a cancellation that arrives together with the result."""
+    async with asyncio.timeout(PATIENCE_S):
+        return await call
+
+
 async def _read(reader):
-    data = await asyncio.wait_for(reader.read(1 << 16), PATIENCE_S)
+    data = await _in_time(reader.read(1 << 16))
     if not data:
         raise ConnectionResetError
     return data
@@ -76,13 +82,13 @@ class Resp:
     async def __call__(self, *commands):
         """The replies to a pipeline; of an error its first word."""
         self.writer.write(b"".join(bulks(each.encode().split()) for each in commands))
-        frames = [await asyncio.wait_for(self._frame(), PATIENCE_S) for _ in commands]
+        frames = [await _in_time(self._frame()) for _ in commands]
         replies = map(decode_reply, frames)
         return [each.message.split()[0] if hasattr(each, "message") else each for each in replies]
 
     async def rest(self):
         """All that comes until the node disconnects."""
-        return await asyncio.wait_for(self._reader.read(), PATIENCE_S)
+        return await _in_time(self._reader.read())
 
     async def _frame(self):
         line = await self._reader.readuntil(b"\r\n")
