@@ -188,6 +188,7 @@ def test_a_large_result_of_a_session_is_read_from_its_row(tmp_path):
 def test_a_degraded_replica_does_not_answer_a_retry_with_a_result_that_lacks_its_content():
     cluster = SmallCluster(owners=(1,), nodes=(1,), wal_config=WalConfig(segment_bytes=8 * MIB))
     partition, waiter = cluster.nodes[1].partitions[0], Mock()
+    waiter.on_result.return_value = waiter.on_unknown.return_value = None  # Compiled code checks.
 
     def submit(*command):
         partition.submit(command, 10, waiter)
