@@ -59,7 +59,7 @@ class _Slot:
     def __call__(self, answer: "Answer") -> None:
         """Takes the answer from the router; a bound method would be one more object."""
         answers, received = self.answers, self.received
-        assert received is not None, "the door has answered itself"
+        assert received is not None, "the protocol handler has already sent the response"
         if type(received.body) in TAKES:
             answer = answers.deliver(self, received, answer)
         elif type(received.body) is RedisTake and _has_popped(answer):
@@ -70,7 +70,7 @@ class _Slot:
             frame = received.encode(answer)
         except Exception:
             # The partition is calling: an answer that cannot be encoded must not stop it.
-            logger.exception("an answer cannot be encoded: %s", type(answer).__name__)
+            logger.exception("cannot encode a response: %s", type(answer).__name__)
             frame = received.encode(ANSWER_UNUSABLE)
         is_roomy = received.minds_room or answers.has_room(len(frame))
         if not is_roomy and _may_be_refused(received, answer):

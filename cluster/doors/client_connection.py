@@ -275,7 +275,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def end_unfinished(self) -> None:
         """Disconnects a client whose incomplete request holds up others."""
-        self.cut_off("sent a request too slowly while others had to wait for it")
+        self.cut_off("sent a request too slowly while other clients had to wait for it")
 
     def _go_on(self) -> None:
         """Runs received requests now, or queues for a turn."""
@@ -372,11 +372,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._has_sent and not self._is_clogged:
             self.pause_writing()  # It is still writing its pipeline.
         else:
-            self.cut_off("read no answer for too long")
+            self.cut_off("stopped reading responses for too long")
 
     def _withdrawn(self) -> None:
         self._answers.leave()
-        self.cut_off("has no valid key any more")
+        self.cut_off("no longer has a valid API key")
 
     @property
     def caller(self) -> "Caller":
@@ -479,7 +479,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._read_paused:
             self._answers.expect_again()  # It may well have sent something.
         else:
-            self.cut_off(f"sent nothing for {SILENCE_MAX_S:g} s while it waited for an answer")
+            self.cut_off(f"sent nothing for {SILENCE_MAX_S:g} s while it waited for a response")
 
     def cut_off(self, why: str) -> None:
         if not self._lost:

@@ -66,7 +66,11 @@ class Handshakes:
         if len(self.pending) >= self.most:
             oldest = next(iter(self.pending))
             self.dropped += 1
-            oldest.tell("crowded", f"its TLS handshake is the oldest of {self.most} unfinished")
+            oldest.tell(
+                "crowded",
+                f"the limit of {self.most} pending TLS handshakes was reached, and this one was "
+                "the oldest",
+            )
             oldest.abort()
         self.pending[handshake] = None
         if self._is_closed:
@@ -119,7 +123,7 @@ class Handshake(asyncio.BufferedProtocol):
         owner, cipher = self._owner, self._cipher
         if cipher is None:
             if owner.buffer[0] != _FIRST_BYTE:
-                self.tell("plain", "it speaks without TLS, which this address needs")
+                self.tell("plain", "it connected without TLS, but this address requires TLS")
                 self._refuse(needs_tls(bytes(owner.buffer[: min(nbytes, _START_BYTES)])))
                 return
             cipher = self._cipher = Cipher(owner.context)
@@ -149,7 +153,7 @@ class Handshake(asyncio.BufferedProtocol):
 
     def _step(self) -> None:
         cipher, owner = self._cipher, self._owner
-        assert cipher is not None, "bytes have arrived"
+        assert cipher is not None, "the TLS handshake was advanced before any data arrived"
         try:
             cipher.tls.do_handshake()
         except ssl.SSLWantReadError:
@@ -183,7 +187,7 @@ class Handshake(asyncio.BufferedProtocol):
 
     def tell(self, kind: str, why: str) -> None:
         if self._owner.may_tell(kind):
-            text = "client %s disconnected: %s. Others like it are not logged for a minute"
+            text = "client %s disconnected: %s. Similar messages are suppressed for a minute"
             logger.warning(text, address_of(self._raw), why)
 
     def abort(self) -> None:

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from cluster.services.relay import Blocked
     from flo._rpc.endpoints import Endpoint
 
-_ONLY_HERE: Final = "the client of an embedded node asks that node only"
+_ONLY_HERE: Final = "an embedded node's client can send requests to that node only"
 
 
 class LocalConnector:
@@ -72,7 +72,7 @@ class LocalConnector:
 
     async def ask(self, body: Body, context: CallContext) -> Reply:
         """Sends one request without the client's retries and timeouts."""
-        assert self._channel is not None, "the client connects first"
+        assert self._channel is not None, "the client must connect before it sends a request"
         return await self._channel.send(body, context)
 
     def refuse(self, refusal: Refusal) -> None:
@@ -201,7 +201,9 @@ class LocalChannel:
 
     def close(self, reason: str) -> None:
         if self._lost is None:
-            self._lost = Lost(NotConnectedError, f"the way to the node is closed: {reason}")
+            self._lost = Lost(
+                NotConnectedError, f"the in-process connection to the node is closed: {reason}"
+            )
             self._loop.call_soon(self._end, self._lost)
 
     async def wait_closed(self) -> None:

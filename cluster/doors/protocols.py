@@ -37,7 +37,7 @@ def protocol_of(start: bytes) -> str | None:
         return FLO
     start = start[:FIRST_LINE_BYTES]
     word = _FIRST_WORD.match(start)
-    assert word is not None, "the pattern matches the empty string"
+    assert word is not None, "the protocol detection pattern must match any input"
     following = start[word.end() : word.end() + 1]
     if following and not following.isspace():
         return FLO  # No text: Flo's door says that it is no frame either.

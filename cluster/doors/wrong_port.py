@@ -12,8 +12,8 @@ from flo.wire.messages.access import Auth
 from flo.wire.status import Ran, Reason, Refusal, Status
 
 FLO_ALONE: Final = (
-    "this address (plain_listen) serves Flo's binary protocol alone, without TLS:"
-    " connect to the node's main address, over TLS"
+    "this address (plain_listen) serves only Flo's binary protocol, without TLS: connect to the "
+    "node's main address, over TLS"
 )
 
 

@@ -121,7 +121,9 @@ class Engine:
                 failures += 1
                 # The node's own log tells of an outage.
                 level = logging.DEBUG if error.retryable or failures > 1 else logging.WARNING
-                _logger.log(level, "partition %d gives no runs: %s", partition, error)
+                _logger.log(
+                    level, "cannot fetch ready runs from partition %d: %s", partition, error
+                )
                 await asyncio.sleep(PAUSES.pause_s(failures))
 
     async def _serve_suspects(self) -> None:
@@ -142,7 +144,9 @@ class Engine:
                 await (await self._load_follow())(self._gateway_of, partition, self._pusher.serve)
             except Exception as error:
                 is_bug = not isinstance(error, FloError)
-                message = "the followers of partition %d start again: %s"
+                message = (
+                    "restarting the event and stream triggers of partition %d after an error: %s"
+                )
                 _logger.warning(message, partition, error, exc_info=is_bug and not failures)
             failures = 1 if self._loop.time() - began > _FOLLOWER_STEADY_S else failures + 1
             await asyncio.sleep(_FOLLOWER_PAUSES.pause_s(failures))

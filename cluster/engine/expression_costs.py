@@ -102,7 +102,7 @@ def _node(expression: _Message, bound: frozenset[str]) -> Node:
     if kind == 8:
         if of.text(1):
             raise ValidationError(
-                f"there is no type {of.text(1)!r:.80}: write a map, as {{'a': 1}}"
+                f"unknown type {of.text(1)!r:.80}: write a map instead, such as {{'a': 1}}"
             )
         return Node("map", parts=nodes([part for entry in of.all(2) for part in entry.all(3, 4)]))
     body = nodes(of.all(5, 6), of.text(1), of.text(3))

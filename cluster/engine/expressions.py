@@ -46,9 +46,13 @@ class _Program(NamedTuple):
 def check(expression: str, variables: Collection[str] | None = None) -> None:
     """Raises ValidationError, also for a variable that is not among `variables`, if given."""
     if not isinstance(expression, str):
-        raise ValidationError(f"filter of {expression!r:.80}: give a text, such as 'a.b > 5'")
+        raise ValidationError(
+            f"invalid filter {expression!r:.80}: expected an expression string, such as 'a.b > 5'"
+        )
     if len(expression) > LENGTH_MAX:
-        raise ValidationError(f"filter of {len(expression)} characters: at most {LENGTH_MAX}")
+        raise ValidationError(
+            f"filter has {len(expression)} characters: at most {LENGTH_MAX} are allowed"
+        )
     program = _program(expression)
     if isinstance(program, str):
         raise ValidationError(f"filter {expression!r:.80}: {program}")
@@ -78,14 +82,14 @@ def holds(expression: str, variables: Mapping[str, object]) -> bool:
 def _program(expression: str) -> _Program | str:
     """The program, or what is wrong with the expression."""
     if _UNREADABLE.search(expression):
-        return "it has a NUL, or is not valid Unicode"
+        return "the expression contains a NUL character or invalid Unicode"
     try:
         return _compiled(expression)
     except ValidationError as error:
         return str(error)
     except RuntimeError as error:
         if "recursion" in str(error).partition("\n")[0]:
-            return f"it is nested more than {NESTING_MAX} deep"
+            return f"the expression is nested more than {NESTING_MAX} levels deep"
         if found := _MISTAKE.search(str(error).removesuffix(" [INVALID_ARGUMENT]")):
             return _described(*found.groups())
         return f"{error!s:.200}"
@@ -108,7 +112,9 @@ def _compiled(expression: str) -> _Program:
     tree = tree_of(bare.compile(expression, disable_check=True).serialize())
     read = {node.path for node in tree.walk() if node.path and node.path[0] not in _TYPES}
     if cost_of(tree, {}) > COST_MAX:
-        raise ValidationError("it is too much work: use fewer loops, or a simpler pattern")
+        raise ValidationError(
+            "the expression is too much work to evaluate: use fewer loops or a simpler pattern"
+        )
     for node in tree.walk():
         if node.kind == "call" and node.name == "matches":
             _check_pattern(node.parts[-1].name)
@@ -160,7 +166,7 @@ class _Excerpt:
         """The value and its weight, which is also noted in `levels`."""
         self._left -= 1
         if self._left < 0 or depth > DEPTH_MAX:
-            raise ValueError("too many values, or nested too deep")
+            raise ValueError("the filter's input has too many values or is nested too deeply")
         if depth == len(levels):
             levels.append((1, 0))
         weight, length = 1, 0

@@ -42,7 +42,7 @@ async def follow(gateway_of: GatewayOf, partition: int, push: Push | None = None
             body = body._replace(seen=page.digest, wait_ms=BLOCK_MS)
 
     async with asyncio.TaskGroup() as group:
-        await _repeat(f"the registry of partition {partition}", watch)
+        await _repeat(f"the trigger registry of partition {partition}", watch)
 
 
 async def _entries(gateway_of: GatewayOf, partition: int) -> set[tuple[Followed, int]]:
@@ -101,5 +101,11 @@ async def _repeat(what: str, work: Callable[[], Awaitable[None]]) -> None:
             level = (
                 logging.INFO if isinstance(error, FloError) and error.retryable else logging.ERROR
             )
-            _logger.log(level, "following %s begins again: %s", what, error, exc_info=not is_known)
+            _logger.log(
+                level,
+                "restarting the background task for %s after an error: %s",
+                what,
+                error,
+                exc_info=not is_known,
+            )
         await asyncio.sleep(PAUSES.pause_s(failures))

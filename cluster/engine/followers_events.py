@@ -121,7 +121,9 @@ class EventFollower:
             event, data = decode_event(record.payload)
         except ValueError as error:
             namespace = self._gateway.namespace.decode(errors="replace")
-            message = "record %d-%d of @events in namespace %r is no event, and is skipped: %s"
+            message = (
+                "skipping record %d-%d of @events in namespace %r, which is not a valid event: %s"
+            )
             _logger.warning(message, *record.id, namespace, error)
             return _Record(position, None)
         starts = tuple(filter(self._is_here, event.starts))
@@ -193,7 +195,7 @@ class EventFollower:
         if not listeners:
             return True
         heard = encode_event(event._replace(starts=()))
-        reason = f"the event {event.name} ({event.id}) has cancelled it".encode()
+        reason = f"cancelled by the event {event.name} ({event.id})".encode()
         for _, run, step in listeners:
             data = reason if step is None else heard
             if not posts.add(

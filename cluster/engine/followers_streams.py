@@ -105,7 +105,9 @@ class StreamFollower:
             self._read_to = position_of(record.id)
             part = record.payload if trigger.batch_size == 1 else _item_of(record)
             if len(part) + (0 if trigger.batch_size == 1 else 2) > DATA_BYTES_MAX:
-                message = "record %d-%d of stream %r is too large for an input, and is skipped"
+                message = (
+                    "skipping record %d-%d of stream %r: it exceeds the size limit of a run's input"
+                )
                 _logger.warning(message, *record.id, trigger.stream.decode(errors="replace"))
                 continue
             due_ms = min(record.id.timestamp_ms, now_ms) + trigger.batch_timeout_ms

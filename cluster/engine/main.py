@@ -61,7 +61,7 @@ def main(argument: str) -> NoReturn:
         _limit(settings.get("memory_bytes", MEMORY_BYTES_MAX))
         uvloop.new_event_loop().run_until_complete(_run(settings))
     except BaseException:
-        logger.exception("the engine cannot go on")
+        logger.exception("the engine is stopping after an unexpected error")
         _exit(1)
     _exit(0)
 
@@ -149,7 +149,7 @@ def _take_keys(keys: KeyCopy, letter: Letter) -> None:
     try:
         keys.receive(letter)
     except Exception:
-        logger.exception("the engine cannot take the cluster's keys")
+        logger.exception("the engine cannot load the cluster's API keys")
         _exit(1)
 
 
@@ -178,7 +178,11 @@ async def _certificates(tls: TlsConfig) -> Certificates:
             return await asyncio.to_thread(Certificates, tls, SystemClock())
         except StartError as error:
             if not has_warned:
-                logger.error("Ironflow's API waits for usable files of [tls]: %s", error.__cause__)
+                logger.error(
+                    "the Ironflow API is unavailable until the certificate files in [tls] can be "
+                    "loaded: %s",
+                    error.__cause__,
+                )
             has_warned = True
         await asyncio.sleep(LOOK_S)
 

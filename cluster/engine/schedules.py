@@ -79,7 +79,11 @@ async def serve(work: Work) -> RunReport:
     if task.run != place.run:
         # It was imported from a cluster with another number of partitions.
         successor = place.posts(exists=True, memo=task.memo)
-        return work.report(Next.CANCEL, output=b"another run serves the schedule", posts=successor)
+        return work.report(
+            Next.CANCEL,
+            output=b"this imported scheduler run was replaced by a new one",
+            posts=successor,
+        )
     run = await gateway.ask(RunGet(gateway.namespace, task.run), slot_of_id(task.run))
     now_ms = gateway.now_ms()
     slot_ms, memo, wake_ms = decide(stored, Memo.decode(task.memo or task.input), now_ms)
@@ -94,7 +98,11 @@ async def serve(work: Work) -> RunReport:
             posts = (RunStart(gateway.namespace, run_id, function, data, scheduled_ms=slot_ms),)
     if task.failures > 1:
         # Only a step resets the count, and this run makes none: it would stay a suspect for good.
-        posts += restart(gateway.namespace, task.run, b"the schedule works again")
+        posts += restart(
+            gateway.namespace,
+            task.run,
+            b"the scheduler run has recovered, and restarts to reset its failure count",
+        )
     # The clock may have gone back since the decision.
     sleep_ms = wake_ms - max(now_ms, gateway.now_ms())
     if run.summary.taken_ms > now_ms + _AHEAD_MS:

@@ -44,7 +44,9 @@ class Turn:
         refusal = await self._send(report)
         if refusal is not None:
             # Every later task would make the same report.
-            _logger.warning("%s fails, as its report was refused: %s", self, refusal)
+            _logger.warning(
+                "failing %s, because the cluster rejected its result: %s", self, refusal
+            )
             await self._send(self.work.report(Next.FAIL, output=describe(refusal)))
 
     async def _decide(self, handlers: Handlers) -> RunReport:
@@ -55,7 +57,9 @@ class Turn:
             if is_interruption(error):
                 raise
             if _is_outage(error):
-                _logger.warning("%s is put off: %s", self, error)
+                _logger.warning(
+                    "%s is postponed, because the cluster is unavailable: %s", self, error
+                )
                 return work.report(Next.RELEASE, amount=_OUTAGE_PAUSE_MS)
             _logger.error("%s failed", self, exc_info=error)
             return work.report(Next.AGAIN, output=describe(error))
@@ -71,7 +75,7 @@ class Turn:
                     return None
                 if error.outcome != "unknown":
                     return error
-                _logger.warning("the report of %s may be lost: %s", self, error)
+                _logger.warning("the result of %s may not have been stored: %s", self, error)
             except Exception as error:  # It cannot be encoded.
                 return error
             else:

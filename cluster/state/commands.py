@@ -78,10 +78,17 @@ def decode_entry(
     try:
         version, stamp_ms, commands = cast(_Entry, unpack(payload))
         if version != ENTRY_VERSION:
-            raise UnknownCommand(f"entry version {version!r}; this node knows {ENTRY_VERSION}")
+            raise UnknownCommand(
+                f"unsupported log entry version {version!r}; this node supports version "
+                f"{ENTRY_VERSION}"
+            )
         for command in commands:
             if field_counts.get(command[0]) != len(command):
-                raise UnknownCommand(f"command {command[0]!r} with {len(command)} fields")
+                raise UnknownCommand(
+                    f"unknown log command {command[0]!r} with {len(command)} fields"
+                )
     except (ValueError, TypeError, IndexError) as error:
-        raise UnknownCommand(f"{len(payload)} bytes that are no entry: {error}") from error
+        raise UnknownCommand(
+            f"cannot decode a log entry of {len(payload)} bytes: {error}"
+        ) from error
     return stamp_ms, commands

@@ -170,7 +170,9 @@ class StateMachine:
         An empty payload only advances the applied index. Raises `UnknownCommand`, `CorruptState`,
         and `StoreFull` if the transaction does; the transaction must be dropped then.
         """
-        assert index == self.applied_index + 1, f"entry {index} after {self.applied_index}"
+        assert index == self.applied_index + 1, (
+            f"log entry {index} is out of order: the last applied is {self.applied_index}"
+        )
         results = self._apply_commands(txn, index, payload) if payload else []
         self.applied_index = index
         self._applied_bytes += len(payload)

@@ -108,7 +108,7 @@ class _Changes:
         value = self.new.get(key) if self.new else None
         if value is None:
             value = self.old[key]
-        assert value is not None, "the keys in order are of rows that are there"
+        assert value is not None, "the sorted key index refers to a deleted row"
         return seal(key, pack(self.drafts[key])) if value is _DRAFTED else value
 
     def values_of(self, keys: list[bytes]) -> list[bytes]:
@@ -215,7 +215,7 @@ class Overlay(WriteTransaction):
         return self._backwards(table, changes, start, changes.sorted_keys(self._rests))
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
-        assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"
+        assert 0 < len(key) <= KEY_BYTES_MAX, f"invalid {table.name} key length: {len(key)} bytes"
         number: int = table
         changes = self._tables[number] or self._change(number)
         old = changes.old
@@ -236,7 +236,7 @@ class Overlay(WriteTransaction):
             changes.add_key(key)
 
     def insert(self, table: Table, key: bytes, value: bytes) -> None:
-        assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"
+        assert 0 < len(key) <= KEY_BYTES_MAX, f"invalid {table.name} key length: {len(key)} bytes"
         number: int = table
         changes = self._tables[number] or self._change(number)
         changes.new[key] = value
@@ -248,7 +248,7 @@ class Overlay(WriteTransaction):
         """Puts a short row of sealed msgpack, which is encoded only when its bytes are needed. The
         fields must be as `unpack` would return them, and the key must not come from `insert`."""
         changes = self._change(table)
-        assert key not in changes.new, "an inserted row is no draft"
+        assert key not in changes.new, "an inserted row cannot be replaced by a draft row"
         self.put(table, key, _DRAFTED)
         changes.drafts[key] = fields
 

@@ -49,12 +49,12 @@ def unpack_arrays(packed: bytes, most: int, rests: Rests) -> tuple[tuple[object,
                 part = min(PART, length - at)
                 items.extend(islice(unpacker, part))
                 if len(items) < at + part:
-                    raise ValueError("an array is cut short")
+                    raise ValueError("a MessagePack array is truncated")
                 rests.meter.nbytes += _ITEM_BYTES * part
                 rests.step(1 + (part >> 3))
             arrays.append(tuple(items))
     except msgpack.UnpackException as error:
-        raise ValueError("the arrays are cut short") from error
+        raise ValueError("the MessagePack arrays are truncated") from error
     if count > most or unpacker.tell() != len(packed):
-        raise ValueError("more follows the arrays")
+        raise ValueError("unexpected data after the MessagePack arrays")
     return tuple(arrays)

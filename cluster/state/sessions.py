@@ -188,10 +188,14 @@ class Sessions:
         session_id, index = _RESULTS_KEY.unpack(key)
         session = self._sessions.get(session_id)
         if session is None:
-            raise corrupt(Table.RESULTS, key, "results without a session")
+            raise corrupt(Table.RESULTS, key, "stored results refer to a missing client session")
         results = cast("dict[int, Result]", unpack(body))
         if not results or max(results) < session.floor:
-            raise corrupt(Table.RESULTS, key, "results that should have been removed")
+            raise corrupt(
+                Table.RESULTS,
+                key,
+                "a client session still stores results that should have been removed",
+            )
         session.results.update(results)
         for result in results.values():
             session.count(_bytes_in(result), 1)
@@ -252,7 +256,7 @@ class Sessions:
         session = self._latest
         if session is None or session.id != session_id:
             session = self._sessions.get(session_id)
-        assert session is not None, "the command was admitted"
+        assert session is not None, "the session of an admitted command is missing"
         session.results[sequence] = result
         row = session.ran
         if row is None:
@@ -299,7 +303,7 @@ class Sessions:
         while self._ran:
             session = self._ran.pop()
             row, session.ran = session.ran, None
-            assert row is not None, "the session has results in this entry"
+            assert row is not None, "the session has no results for this log entry"
             if row.last < session.floor:
                 session.forget(row)
             else:

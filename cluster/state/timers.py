@@ -85,7 +85,7 @@ class Timers:
         if txn.delete(Table.TIMERS, key):
             return
         if key not in self._to_run:
-            raise corrupt(Table.TIMERS, key, "a timer that should be there is missing")
+            raise corrupt(Table.TIMERS, key, "an expected timer row is missing")
         self._to_run.remove(key)
 
     def run(self, context: BaseContext, handlers: Mapping[int, TimerHandler]) -> None:

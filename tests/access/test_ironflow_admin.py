@@ -102,10 +102,10 @@ def test_mistakes_make_no_key_and_repeat_none(closed):
     with closed.http(ROOT_KEY) as client:
         for body, status, words in (
             ({"name": "my key"}, 400, "no name for a key"),
-            ({"name": key}, 400, "not the key"),
+            ({"name": key}, 400, "got the secret key itself"),
             ({"name": name_of(key)}, 409, "exists"),
-            ({"environment": "a"}, 400, "no field 'environment'"),
-            ({"env_id": ""}, 400, "give 1 to 63"),
+            ({"environment": "a"}, 400, "unknown API key field 'environment'"),
+            ({"env_id": ""}, 400, "use 1 to 63"),
             ({"env_id": "flo.engine"}, 400, "the engine's"),
             ({"role_ids": ["role_owner"]}, 400, "role_viewer or"),
             ({"role_ids": "admin"}, 400, "must be a list"),

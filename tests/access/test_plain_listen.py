@@ -61,7 +61,7 @@ async def test_other_protocols_are_refused_there_and_not_trusted_at_all(tmp_path
         for request, begins in ((get, b"HTTP/1.1 400"), (resp("PING"), b"-ERR this address")):
             answer = await answer_to(port_of(plain), request)
             assert answer.startswith(begins)
-            assert b"serves Flo's binary protocol alone" in answer
+            assert b"serves only Flo's binary protocol" in answer
         with pytest.raises(ssl.SSLError, match="WRONG_VERSION_NUMBER"):
             await answer_to(port_of(plain), b"", ssl=node.context)
 
@@ -101,7 +101,7 @@ async def test_our_client_is_not_sent_to_the_addresses_with_tls(tmp_path, caplog
             assert len(client.health().nodes) == 1
     finally:
         await nodes.stop_all()
-    assert "speaks without TLS" not in caplog.text
+    assert "connected without TLS" not in caplog.text
 
 
 async def test_a_taken_address_is_named_and_the_first_is_free_again(tmp_path):

@@ -196,7 +196,7 @@ async def test_a_plain_client_is_told_in_its_protocol_and_logged_once(tmp_path, 
         with pytest.raises(FloError, match="speaks TLS alone: connect with flos://"):
             await named.connect()
         assert node.gateway.connection_count == 0
-    assert caplog.text.count("speaks without TLS") == 1
+    assert caplog.text.count("connected without TLS") == 1
 
 
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion:DeprecationWarning")

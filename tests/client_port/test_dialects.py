@@ -320,7 +320,7 @@ async def test_with_tls_an_address_is_plain_only_if_it_says_so(tmp_path):
             async with browser(secure, ssl=node.context) as web:
                 assert await web.call("kv.get", b"k") == b"v"
             assert b"TLS" in await answer_to(secure, frame("kv.get", b"k"))
-            assert b"binary protocol alone" in await answer_to(plain, resp("PING"))
+            assert b"only Flo's binary protocol" in await answer_to(plain, resp("PING"))
             async with FloClient(f"{HOST}:{plain}") as client:
                 assert (await client.kv.get("k")).value == b"v"
 

@@ -69,13 +69,13 @@ async def test_a_connection_ends_when_its_client_says_so(node):
 
 
 WRONG = (
-    (b"PING / HTTP/1.1\r\n", 400, "no HTTP/1.1 request"),
-    (b"GET /health HTTP/1.1\n\n", 400, "no HTTP/1.1 request"),
-    (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 400, "no HTTP/1.1 request"),
+    (b"PING / HTTP/1.1\r\n", 400, "invalid HTTP/1.1 request"),
+    (b"GET /health HTTP/1.1\n\n", 400, "invalid HTTP/1.1 request"),
+    (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 400, "invalid HTTP/1.1 request"),
     (b"GET /health HTTP/2.0\r\n\r\n", 505, "use HTTP/1.1"),
     (b"GET /health HTTP/1.1\r\n\r\n", 400, "one Host"),
     (request("GET /health", headers={"host": "other"}), 400, "one Host"),
-    (request("PUT /v1/kv/a", b"1", CHUNKED), 400, "no HTTP/1.1 request"),
+    (request("PUT /v1/kv/a", b"1", CHUNKED), 400, "invalid HTTP/1.1 request"),
     (request("PUT /v1/kv/a", headers={"Content-Length": "-1"}), 400, "Content-Length"),
     (request("PUT /v1/kv/a", headers={"Content-Length": "9" * 5000}), 400, "Content-Length"),
     (request("PUT /v1/kv/a", headers={"Transfer-Encoding": "gzip, chunked"}), 501, "chunked"),
@@ -137,7 +137,9 @@ async def test_a_client_that_reads_nothing_holds_one_answer_and_is_ended(tmp_pat
         gateway, taken = gateway_of(node), [0]
         async with raw(node.endpoint, receive_bytes=4096) as client:
             client.send(request("GET /v1/kv/a") * 100)
-            await until(lambda: taken.append(gateway.unread.taken) or "no answer" in caplog.text)
+            await until(
+                lambda: taken.append(gateway.unread.taken) or "stopped reading" in caplog.text
+            )
         await until(lambda: not gateway.connection_count)
         assert 0 < max(taken) < 1.1 * MIB
         assert gateway.unread.taken == 0

@@ -109,7 +109,7 @@ async def test_the_connection_outlasts_commands_beyond_a_limit(connect):
         (["SET", "k", value * 2], b"the value has 18874368 bytes: this cluster takes 16777216"),
         (["GET", "k" * 5000], b"the key has 5000 bytes: at most 4085"),
         (["MSET", *("k", value) * 4], b"the command has more than 33554432 bytes"),
-        (["BLPOP", *["k" * 4000] * 800, "1"], b"a blocking command has at most 3145728 bytes"),
+        (["BLPOP", *["k" * 4000] * 800, "1"], b"a blocking command can have at most 3145728 bytes"),
         ("SETRANGE k 500000000 x", b"the value has 500000001 bytes"),
     ):
         assert (await talk.line(command)).startswith(b"-ERR " + problem)

@@ -139,18 +139,18 @@ def test_records_have_a_limit(client, env, monkeypatch):
 @pytest.mark.parametrize(
     ("kind", "body", "status", "words"),
     [
-        ("environments", {}, 400, "give 1 to 63"),
-        ("environments", {"name": "a b"}, 400, "give 1 to 63"),
-        ("environments", {"name": "@ironflow"}, 400, "give 1 to 63"),
+        ("environments", {}, 400, "use 1 to 63"),
+        ("environments", {"name": "a b"}, 400, "use 1 to 63"),
+        ("environments", {"name": "@ironflow"}, 400, "use 1 to 63"),
         ("environments", {"name": "flo.engine"}, 400, "the engine's"),
-        ("environments", {"name": "env_a"}, 400, "taken for an id"),
+        ("environments", {"name": "env_a"}, 400, "reserved for ids"),
         ("environments", {"name": "default"}, 409, "exists"),
         ("environments", {"name": "a", "color": "x" * 65}, 400, "at most 64"),
         ("environments", {"name": "a", "project_id": "proj_none"}, 404, "no project"),
         ("environments", {"name": "a", "project_id": "a", "projectId": "b"}, 400, "differ"),
         ("projects", {"name": " "}, 400, "needs a name"),
         ("projects", {"name": 1}, 400, "must be text"),
-        ("projects", {"name": "a\0"}, 400, "control codes"),
+        ("projects", {"name": "a\0"}, 400, "control characters"),
         ("projects", {"name": "a", "description": "x" * 1025}, 400, "at most 1024"),
     ],
 )

@@ -272,7 +272,7 @@ async def test_slow_and_idle_clients_are_disconnected_but_not_those_that_wait(do
         await until(lambda: {"head", "body"} <= {getattr(each, "_part", "") for each in known})
         for _ in range(connections.IDLE_S + 1):
             door.server._look()
-        assert b"head of the request took more than 10 s" in await head.read()
+        assert b"timed out after 10 s while reading the head" in await head.read()
         assert (await body.read()).split()[1] == b"408"
         assert await idle.read() == b""
         await until(lambda: door.server._look() or len(known) == 1)

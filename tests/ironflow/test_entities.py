@@ -277,7 +277,7 @@ def test_bad_input_is_named(rpc, http):
         ("AppendEvent", {"entity_type": "user"}, "has the type 'order', not 'user'"),
         ("AppendEvent", {"expected_version": -2}, "expected_version of -2"),
         ("AppendEvent", {"metadata": {"a": "x" * 9000}}, "metadata of 9008 bytes"),
-        ("ReadStream", {"direction": "up"}, "direction of 'up'"),
+        ("ReadStream", {"direction": "up"}, "invalid direction 'up'"),
         ("ReadStream", {"limit": -1}, "limit of -1"),
         ("ListStreams", {"limit": 10_001}, "limit of 10001"),
         ("GetEntityHistory", {"from_version": -1}, "from_version of -1"),

@@ -160,8 +160,8 @@ def test_json_may_have_the_spellings_of_javascripts_sdk():
         ({"limit": 2**31}, "limit must be a whole number from"),
         ({"limit": True}, "limit must be a whole number from"),
         ({"status": "done"}, "status must be one of running, completed"),
-        ({"since": "today"}, "give a time such as"),
-        ({"cursor": "\ud800"}, "cursor must be text without half"),
+        ({"since": "today"}, "must be a time such as"),
+        ({"cursor": "\ud800"}, "cursor must be a string without unpaired"),
         ({"statuses": [2] * (ITEMS_MAX + 1)}, "statuses must be a list of at most"),
     ],
 )
@@ -184,7 +184,7 @@ def test_the_limits_of_protobuf(monkeypatch):
         with pytest.raises(ApiError, match=said):
             again(data)
     endless = v1.TriggerRequest(data_value=Value.from_python(float("inf")))
-    with pytest.raises(ApiError, match="no finite number"):
+    with pytest.raises(ApiError, match="not a finite number"):
         binary_form.decode(EMIT, endless.to_binary())
 
 

@@ -171,7 +171,7 @@ def test_injections_at_once_each_get_the_output_that_they_replace(http):
     said = [each["payload"] for each in trail(http, run, event_type="step.injected")["events"]]
     assert [each["previous_output"] for each in said] == ["a", *[it["output"] for it in said[:-1]]]
     assert {it["output"]["n"]: it["previous_output"] for it in said} == dict(enumerate(replaced))
-    assert "new_output is no JSON" in inject(0, 400, new_output="{")["message"]
+    assert "new_output is not valid JSON" in inject(0, 400, new_output="{")["message"]
     assert "new_output is empty" in inject(0, 400, new_output="")["message"]
     assert "step not found" in inject(0, 404, step_id="b")["message"]
     assert "at most" in inject(0, 413, new_output=json.dumps("x" * (1 << 20)))["message"]
@@ -301,9 +301,9 @@ def test_a_trail_has_filters_and_pages(http, env):
     patched = events[-2]["createdAt"]
     assert trail(http, run, from_timestamp=patched)["events"] == events[-2:]
     assert trail(http, run, to_timestamp=before(patched))["events"] == events[:-2]
-    for wrong, said in ("cursor", "no cursor"), ("to_timestamp", "give a time"):
+    for wrong, said in ("cursor", "invalid cursor"), ("to_timestamp", "must be a time"):
         assert said in trail(http, run, 400, **{wrong: "x"})["message"]
-    assert "is no step id" in call(http, "PatchStep", 400, step_id="none")["message"]
+    assert "is not a valid step id" in call(http, "PatchStep", 400, step_id="none")["message"]
     http.headers["X-Ironflow-Environment-ID"] += "-other"
     trail(http, run, 404)
 
@@ -402,8 +402,8 @@ def test_ended_runs_are_deleted(http, rpc, monkeypatch):
 
     rpc.runs.delete(v1.DeleteRunRequest(id=runs[0]))
     assert call(http, "DeleteRun", 400, id=runs[5])["code"] == "failed_precondition"
-    assert "give function_id, status or until" in call(http, "DeleteRuns", 400)["message"]
-    assert "give completed" in call(http, "DeleteRuns", 400, status="running")["message"]
+    assert "filter by function_id, status or until" in call(http, "DeleteRuns", 400)["message"]
+    assert "expected completed" in call(http, "DeleteRuns", 400, status="running")["message"]
     assert (delete(function_id="none"), delete(until=time_text(0))) == (0, 0)
     assert left() == [*runs[1:], other]
     assert delete(status="RUN_STATUS_FAILED") == 1

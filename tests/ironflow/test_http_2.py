@@ -199,9 +199,9 @@ async def test_a_bad_frame_ends_its_call_after_the_good_ones(door, monkeypatch):
             (b"\0\0", True, "2 bytes into a frame"),
             (frame(b" " * 1001)[:5], False, "at most 1000 bytes"),
             (frame(gzip.compress(b" " * 1001), 1), False, "at most 1000 bytes"),
-            (frame(b"{}", 1), False, "no gzip"),
-            (frame(b"{}", 2), False, "the flag 2"),
-            (frame(b"["), False, "no JSON"),
+            (frame(b"{}", 1), False, "not valid gzip"),
+            (frame(b"{}", 2), False, "invalid flag 2"),
+            (frame(b"["), False, "not valid JSON"),
         ):
             number = client.begin("POST", BOTH_WAYS, headers, frame(said("a")) + wrong, ends=ends)
             good, end = frames_of((await client.answer(number))[1])

@@ -192,6 +192,6 @@ async def test_a_streaming_worker_gets_no_job_with_a_value_that_it_would_lose(sd
     job, error = poller.job(), {"message": "later", "retryable": True}
     poller.put(job, status="failed", error=error, steps=[done(job, "a", "text")]).raise_for_status()
     async with open_stream(url, env, version=NEW) as stream:
-        assert "the output of 'a' is no object" in (await sdk.error(replayed))["message"]
+        assert "the output of 'a' is not a JSON object" in (await sdk.error(replayed))["message"]
         assert "createWorker" in (await sdk.error(await sdk.start("go", [1])))["message"]
         assert stream.inbox.empty()

@@ -55,7 +55,7 @@ def test_a_node_runs_while_its_port_is_taken_and_frees_it_at_its_stop(tmp_path, 
     with HeldPorts(1) as held, socket.create_server((HOST, *held.numbers)) as other:
         (port,) = held.numbers
         with running_node(tmp_path, ironflow_port=port, partition_count=1) as running:
-            assert f"cannot listen for Ironflow's clients on {HOST}:{port}" in caplog.text
+            assert f"cannot listen for Ironflow clients on {HOST}:{port}" in caplog.text
             other.close()
             until_sync(lambda: running.node._core._api.listener)
             assert running.node._core.engine.running is None

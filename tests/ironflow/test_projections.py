@@ -336,10 +336,10 @@ def test_a_higher_version_begins_anew_and_a_lower_one_changes_nothing(http, clie
     [
         ("RegisterProjection", {"events": []}, "give 1 to 256"),
         ("RegisterProjection", {"events": ["a b"]}, "no spaces"),
-        ("RegisterProjection", {"events": ["a"], "mode": "x"}, "give managed or external"),
+        ("RegisterProjection", {"events": ["a"], "mode": "x"}, "expected managed or external"),
         ("RegisterProjection", {"events": ["a"], "partitionKey": "$.a[0]"}, "plain path"),
         ("RegisterProjection", {"events": ["a"], "name": ""}, "projection name"),
-        ("PollProjectionEvents", {"partition": "ada"}, "give no partition"),
+        ("PollProjectionEvents", {"partition": "ada"}, "omit partition"),
         ("SaveProjectionState", {"lastEventSeq": 2**53}, "beyond the last event"),
         ("SaveProjectionState", {"state": "x" * (512 << 10)}, "Split it"),
         ("AckProjectionEvents", {}, "call SaveProjectionState"),

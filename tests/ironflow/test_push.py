@@ -206,7 +206,7 @@ async def test_bad_answers_are_failed_attempts(shop):
         return answers.pop(0)
 
     async with shop.pushed([echo(retry=QUICKLY | {"max_attempts": 5})], answering(handle)):
-        assert "answered without a status" in await error_of(await shop.emit("echo"))
+        assert "responded without a status" in await error_of(await shop.emit("echo"))
         assert attempts == [1, 2, 3, 4, 5]
         answers.append(JSONResponse({"status": "yielded", "yield": 7}))
         assert "yield" in await error_of(await shop.emit("echo"))

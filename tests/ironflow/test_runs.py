@@ -142,7 +142,7 @@ async def test_pages_of_runs_miss_and_repeat_none_while_new_ones_come(sdk, http)
     assert (await page(until=newest, offset=30))["runs"][-1] == whole["runs"][-1]
     assert await page(since="2999-01-01T00:00:00Z") == await page(status="RUN_STATUS_PAUSED") == {}
     assert len(http.get("/api/v1/runs?limit=3").json()["runs"]) == 3
-    assert "no cursor" in call(http, "ListRuns", 400, cursor="x")["message"]
+    assert "invalid cursor" in call(http, "ListRuns", 400, cursor="x")["message"]
     assert call(http, "Info")["functionCount"] == 3
 
 

@@ -132,8 +132,8 @@ def test_bad_sql_is_refused_at_the_creation(http, tmp_path):
     for handler, reason in {
         "UPDATE proj_sums SET m = 1": "the handler of 'add': no such column: m",
         "UPDATE proj_sums SET k = 'open": "is not closed",
-        "UPDATE proj_sums SET k = :dta.k": "':dta.k' is no value of an event",
-        "UPDATE proj_sums SET k = ?": "'?' is no value of an event",
+        "UPDATE proj_sums SET k = :dta.k": "unknown event parameter ':dta.k'",
+        "UPDATE proj_sums SET k = ?": "unknown event parameter '?'",
         "UPDATE proj_sums SET n = random()": "random() is not allowed",
         "UPDATE proj_sums SET n = last_insert_rowid()": "is not allowed",
         "UPDATE proj_sums SET k = strftime('%s', 'NOW')": "use :timestamp",
@@ -162,11 +162,11 @@ def test_a_query_only_reads_its_table_within_limits(http, monkeypatch):
         ({"where": "k = :data.k"}, "or parameters"),
         ({"where": "length(zeroblob(1e9))"}, "zeroblob() is not allowed"),
         ({"where": "hex(" * 21 + "k" + ")" * 21}, "too big"),
-        ({"where": " OR ".join(["abs(n)"] * 101)}, "up to 100 places"),
+        ({"where": " OR ".join(["abs(n)"] * 101)}, "at most 100 function calls"),
         ({"where": "1" * 20_000}, "at most 16384"),
         ({"order_by": "k LIMIT 99999 /*"}, "syntax error"),
-        ({"limit": 10_001}, "give 1 to 10000"),
-        ({"offset": -1}, "give 0 or more"),
+        ({"limit": 10_001}, "use 1 to 10000"),
+        ({"offset": -1}, "expected 0 or more"),
     ]:
         assert reason in ask(http, "QuerySQLProjection", 400, name="sums", **fields)["message"]
     assert rows(http, where="k LIKE 'a%' -- both") == {"a%": 1, "ab": 1}
@@ -282,7 +282,7 @@ def test_environments_and_kinds_of_projections_stay_apart(http, env):
     ask(http, "RegisterProjection", name="theirs", events=["add"], mode="managed")
     table = TABLE.replace("sums", "theirs")
     create(http, table, "DELETE FROM proj_theirs", name="theirs", status=409)
-    assert "no SQL projection" in ask(http, "QuerySQLProjection", 400, name="theirs")["message"]
+    assert "not a SQL projection" in ask(http, "QuerySQLProjection", 400, name="theirs")["message"]
 
 
 def test_the_scanner_ends_strings_names_and_comments_where_sqlite_does():

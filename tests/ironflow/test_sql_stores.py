@@ -133,4 +133,4 @@ def test_the_engines_process_limits_the_memory_and_temporary_tables_of_sql():
     done = subprocess.run(
         [sys.executable, "-c", _SORT], capture_output=True, text=True, check=False
     )
-    assert "SqlError: it needs more memory" in done.stderr
+    assert "SqlError: the statement needs more memory" in done.stderr

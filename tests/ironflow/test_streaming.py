@@ -244,7 +244,7 @@ async def test_a_wrong_message_or_silence_ends_the_stream(connect, monkeypatch):
         ("", "register", {"functionIds": ["f"]}, "the worker's id"),
         ("", "register", {"workerId": "w"}, "0 function_ids"),
         ("w", "register", {}, "has registered already"),
-        ("w", "jobAck", {"jobId": "x"}, "is no job id"),
+        ("w", "jobAck", {"jobId": "x"}, "is not a valid job id"),
     ):
         async with connect(name) as stream:
             stream.send(kind, **fields)

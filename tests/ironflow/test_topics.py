@@ -157,7 +157,7 @@ def test_bad_messages_are_refused(http):
     reserved = ("events:a", "system.a", "entity:a", "public.a", "topic:a")
     for text, request in [
         *[("reserved prefix", {"topic": each}) for each in reserved],
-        *[("give a name", {"topic": each}) for each in ("", "a b", "a..b", "a\0", "a" * 241)],
+        *[("expected a name", {"topic": each}) for each in ("", "a b", "a..b", "a\0", "a" * 241)],
         ("wildcards", {"topic": "a.*"}),
         ("at most 255 bytes", {"topic": "a", "idempotencyKey": "é" * 128}),
         ("without spaces", {"topic": "a", "idempotencyKey": "a b"}),
@@ -179,7 +179,7 @@ def test_bad_subscriptions_are_named(rpc):
         ),
         ("invalid_argument", "give one such as", "topic:", {}),
         ("invalid_argument", "only be last", "topic:>.a", {}),
-        ("invalid_argument", "replay of -1", "topic:a", {"replay": -1}),
+        ("invalid_argument", "invalid replay -1", "topic:a", {"replay": -1}),
         ("invalid_argument", "either", "topic:a", {"replay": 1, "start_after_sequence": 0}),
     ]:
         with pytest.raises(IronflowRPCError, match=text) as caught:

@@ -184,9 +184,9 @@ def test_a_body_that_makes_no_event_is_refused_with_the_cause(http, endpoint, en
     hook = Hook(http)
     posts = [
         ("<a/>", {"content-type": "text/xml"}, 415, "neither JSON nor a form"),
-        ('{"a":', {}, 400, "no JSON"),
+        ('{"a":', {}, 400, "not valid JSON"),
         ("[" * 5000 + "]" * 5000, {}, 400, "nests"),
-        ("a=%ff", FORM, 400, "no UTF-8"),
+        ("a=%ff", FORM, 400, "not valid UTF-8"),
         ("a=1&" * 10_000, FORM, 400, "more than 1000 fields"),
         ({"id": "\ud83d"}, {}, 400, "the data of"),
         ({"type": "*"}, {}, 400, "event name"),
@@ -277,7 +277,7 @@ def test_a_captured_post_is_tried(rpc, http):
     assert (bad.verified, bad.error) == (False, "signature mismatch")
     assert bad.computed_signature == in_hex(f"{now}.{body}", "other")
     assert tried("another body", source_id=hook.id).computed_signature == ""
-    with refused("invalid_argument", "give a verify_secret"):
+    with refused("invalid_argument", "verify_secret is required"):
         tried(body, source_id=Hook(http).id)
     assert hook.log() == []
 
@@ -290,16 +290,16 @@ def test_a_captured_post_is_tried(rpc, http):
         ({"event_prefix": ""}, "event_prefix"),
         ({"event_prefix": "a b"}, "no spaces"),
         ({"schema_version": -1}, "schema_version"),
-        ({"metadata": {"a": "b" * 9000}}, "metadata of"),
+        ({"metadata": {"a": "b" * 9000}}, "metadata has"),
         ({"verify_secret": "s"}, "needs the header"),
-        (PLAIN | {"verify_secret": "s" * 5000}, "verify_secret of 5000 bytes"),
+        (PLAIN | {"verify_secret": "s" * 5000}, "verify_secret has 5000 bytes"),
         (PLAIN | {"verify_algorithm": "md5"}, "hmac-sha256 or hmac-sha1"),
-        (PLAIN | {"verify_header": "a b"}, "no name of a header"),
+        (PLAIN | {"verify_header": "a b"}, "not a valid header name"),
         ({"verify_config": {"encoding": "raw"}}, "hex or base64"),
         ({"verify_config": {"signing_template": "{id}"}}, "needs {body}"),
         ({"verify_config": {"signing_template": "{body}{url}"}}, "needs {body}"),
         ({"verify_config": {"signing_template": "{body}{body}"}}, "each once"),
-        ({"verify_config": {"signing_template": "{ts}{body}"}}, "give timestamp_header"),
+        ({"verify_config": {"signing_template": "{ts}{body}"}}, "set timestamp_header"),
         ({"verify_config": {"timestamp_key": "t"}}, "needs a kv_delimiter"),
         ({"verify_config": kit.GITHUB | {"tolerance_seconds": 5}}, "needs {ts}"),
         ({"verify_config": {"dedup_id_path": "id"}}, "dedup_id_path of"),
@@ -313,12 +313,12 @@ def test_a_mistake_in_a_source_is_named(http, fields, cause):
 
 def test_mistakes_in_other_calls(http):
     hook = Hook(http, **PLAIN)
-    assert "give a verify_secret" in hook.call("RotateWebhookSecret", 400)["message"]
+    assert "verify_secret is required" in hook.call("RotateWebhookSecret", 400)["message"]
     long = hook.call("RotateWebhookSecret", 400, verify_secret="s", grace_seconds=604_801)
     assert "0 to 604800" in long["message"]
     assert "accepted" in call(http, "ListWebhookDeliveries", 400, status="ok")["message"]
     assert "limit of -1" in call(http, "ListWebhookSources", 400, limit=-1)["message"]
-    assert "give the id" in call(http, "GetWebhookSource", 400)["message"]
+    assert "id is required" in call(http, "GetWebhookSource", 400)["message"]
 
 
 async def test_concurrent_creations_stop_at_the_limit(endpoint, env, monkeypatch):

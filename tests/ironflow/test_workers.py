@@ -223,7 +223,7 @@ def test_the_worker_of_a_cancelled_run_hears_of_it(http, poller):
         ({"status": "completed", "step_offset": "1"}, "a whole number", "RUNNING"),
         ({"status": "completed", "steps": [1]}, "an object", "FAILED"),
         ({"status": "completed", "steps": [{"id": "other:a:0"}]}, "the id of its run", "FAILED"),
-        ({"status": "yielded", "yield": {"type": "dance"}}, "'dance' is unknown", "FAILED"),
+        ({"status": "yielded", "yield": {"type": "dance"}}, "unknown yield type 'dance'", "FAILED"),
         ({"status": "yielded", "yield": {"type": "sleep", "until": "soon"}}, "a time", "FAILED"),
     ],
 )

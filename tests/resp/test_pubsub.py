@@ -144,12 +144,12 @@ def test_subscriptions_have_limits(flo, connect):
     fitting = CLIENT_BYTES_MAX // (8192 + 64 * GLOB_BYTES_MAX)
     globs = [b"%01024d" % each for each in range(fitting + 1)]
     clients = [connect() for _ in range(NODE_BYTES_MAX // CLIENT_BYTES_MAX)]
-    assert b"those of a connection take 32 MiB" in clients[0].call("PSUBSCRIBE", *globs).text
+    assert b"32 MiB per connection" in clients[0].call("PSUBSCRIBE", *globs).text
     costly = [b"*" + each[1:] for each in globs[:16]]
-    assert b"those of a connection take 32 MiB" in clients[0].call("PSUBSCRIBE", *costly).text
+    assert b"32 MiB per connection" in clients[0].call("PSUBSCRIBE", *costly).text
     for client in clients:
         assert len(until_fence(client, [(b"PSUBSCRIBE", *globs[1:])] * 2)) == 2 * fitting
-    assert b"those of a node take 128 MiB" in flo.call("PSUBSCRIBE", globs[0]).text
+    assert b"128 MiB per node" in flo.call("PSUBSCRIBE", globs[0]).text
     until_fence(clients[0], [(b"RESET",)])
     assert connect().call("PSUBSCRIBE", globs[0]).texts[2] == b"1"
 
@@ -157,7 +157,7 @@ def test_subscriptions_have_limits(flo, connect):
 def test_a_listing_has_a_limit(flo, connect):
     names = [b"%04096d" % each for each in range(LISTED_BYTES_MAX // 4096)]
     until_fence(connect(), [(b"SUBSCRIBE", *names)])
-    assert b"give a pattern that matches fewer" in flo.call("PUBSUB CHANNELS").text
+    assert b"use a pattern that matches fewer" in flo.call("PUBSUB CHANNELS").text
     assert flo.call("PUBSUB CHANNELS *511").texts == names[-1:]
 
 

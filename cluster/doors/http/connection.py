@@ -174,7 +174,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._settle()
 
     def end_unfinished(self) -> None:
-        self._cut_off("sent a request too slowly while others had to wait for it")
+        self._cut_off("sent a request too slowly while other clients had to wait for it")
 
     def _read_request(self) -> None:
         reader = self.reader
@@ -307,7 +307,7 @@ class HttpConnection(asyncio.BufferedProtocol):
             if self._unsent_bytes - self.transport.get_write_buffer_size() >= _PROGRESS_BYTES:
                 self._watch_stall()
             else:
-                self._cut_off("read no answer for too long")
+                self._cut_off("stopped reading responses for too long")
         elif now < self._deadline or self._read_paused or self._drained is not None:
             return
         elif self._closing:
@@ -316,10 +316,17 @@ class HttpConnection(asyncio.BufferedProtocol):
             elif self._stalls_at == _NEVER:
                 self._watch_stall()
         elif self.reader.has_head:
-            detail = f"nothing of the body came for {self._gateway.limits.connection_stall_s:g} s"
+            detail = (
+                "no data of the request body arrived for "
+                f"{self._gateway.limits.connection_stall_s:g} s"
+            )
             self.refuse(problem(408, "too_slow", detail))
         elif self._is_in_head:
-            self.refuse(problem(408, "too_slow", f"the head was not complete within {HEAD_S:g} s"))
+            self.refuse(
+                problem(
+                    408, "too_slow", f"the request headers were not complete within {HEAD_S:g} s"
+                )
+            )
         else:
             self.close()
 

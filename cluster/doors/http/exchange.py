@@ -132,7 +132,7 @@ class Exchange:
         elif self._has_begun:
             self._writer.write(_LAST_CHUNK if self._is_chunked else b"")
         elif has_failed:
-            detail = "an error in the node: its log has the details"
+            detail = "internal error: see the node's log for details"
             self._writer.write(problem(500, "internal", detail, ran="unknown"))
         else:
             detail = "the connection was closed while the request waited"

@@ -146,7 +146,7 @@ class Reader:
         except HttpParserError as error:
             if isinstance(error.__context__, RequestError):
                 raise error.__context__ from None
-            raise _malformed(f"this is no HTTP/1.1 request: {error}") from None
+            raise _malformed(f"invalid HTTP/1.1 request: {error}") from None
         if self._framing_bytes > HEAD_BYTES_MAX:
             raise _head_too_large(f"{HEAD_BYTES_MAX} bytes in a trailer or between two chunks")
         if self.has_head and not had_head:
@@ -157,7 +157,9 @@ class Reader:
     def _check_head(self) -> None:
         version = self.request.version
         if version != "1.1" and version != "1.0":
-            raise RequestError(505, "http_version", f"HTTP/{version} is not served: use HTTP/1.1")
+            raise RequestError(
+                505, "http_version", f"HTTP/{version} is not supported: use HTTP/1.1"
+            )
         if self._hosts > 1 or (self._hosts == 0 and version == "1.1"):
             raise _malformed("a request needs exactly one Host header")
         if self._left > self._body_bytes_max:
@@ -197,7 +199,11 @@ class Reader:
             self._left = int(value.lstrip(b"0") or b"0")
         elif name == b"transfer-encoding":
             if value.lower() != b"chunked":
-                raise RequestError(501, "transfer_encoding", "send the body plain or chunked")
+                raise RequestError(
+                    501,
+                    "transfer_encoding",
+                    "unsupported Transfer-Encoding: send the body plain or chunked",
+                )
             self._left = _CHUNKED
         elif name == b"expect":
             request.expects_continue = value.lower() == b"100-continue"

@@ -128,5 +128,5 @@ def denial_of(refusal: Refusal) -> Denial:
 
 def withdrawn(*, only_reads: bool) -> bytes:
     """The answer to a request whose key is withdrawn while it runs."""
-    detail = "the request has no valid API key any more: see `flo key list`"
+    detail = "the request's API key is missing or no longer valid: see `flo key list`"
     return problem(401, "wrong_key", detail, ran="no" if only_reads else "unknown")

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 logger: Final = logging.getLogger("flo.gateway")
 
-_LOST: Final = "what was popped for a disconnected Redis client may be lost: %s"
+_LOST: Final = "elements popped for a disconnected Redis client may be lost: %s"
 
 
 def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
@@ -39,10 +39,10 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
     If either side ends the connection meanwhile, there is no reply, and the rest of the pipeline
     does not run: a null would tell of a timeout that has not passed.
     """
-    assert row.blocks is not None, "this command never waits"
+    assert row.blocks is not None, "expected a blocking command"
     space, flags, packed = client.space, client.flags, pack((words,))
     if len(packed) > COMMAND_BYTES_MAX:  # It cannot go in parts, which others would overtake.
-        raise CommandError(f"ERR a blocking command has at most {COMMAND_BYTES_MAX} bytes")
+        raise CommandError(f"ERR a blocking command can have at most {COMMAND_BYTES_MAX} bytes")
     known = blocking_of(space.namespace, flags, packed).wait
     wait = known if known.keys else row.blocks(words)
     home = space.partition if space.is_tagged else space.common_home(row.keys_in(words))

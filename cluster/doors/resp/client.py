@@ -60,8 +60,8 @@ class Space:
             if self.home_of(key) != home:
                 one, other = shown(keys[0]), shown(key)
                 raise CommandError(
-                    f"CROSSSLOT '{one}' and '{other}' live in different partitions: give them one"
-                    f" tag, as {{x}}{one} and {{x}}{other}"
+                    f"CROSSSLOT '{one}' and '{other}' live in different partitions: use the same "
+                    f"hash tag, for example {{x}}{one} and {{x}}{other}"
                 )
         return home
 

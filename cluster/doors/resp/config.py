@@ -132,7 +132,7 @@ _SET: Final = NodeCommand(
     "CONFIG|SET notify-keyspace-events flags",
     -4,
     _set,
-    "Chooses the keyspace notifications of the cluster.",
+    "Configures the cluster's keyspace notifications.",
     "admin",
 )
 _SET.level = LARGE_REDIS

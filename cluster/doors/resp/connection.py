@@ -65,7 +65,9 @@ def _select(client: Client, words: Words) -> bytes:
         client.number = database_number(name)
         client.space = client.server.databases[client.number]
     elif len(name) > NAMESPACE_BYTES_MAX or 0 in name:
-        raise CommandError(f"ERR a namespace has at most {NAMESPACE_BYTES_MAX} bytes, and no NUL")
+        raise CommandError(
+            f"ERR a namespace must have at most {NAMESPACE_BYTES_MAX} bytes and no NUL byte"
+        )
     else:
         client.number, client.space = -1, Space(name, client.space.partition_count)
     return OK
@@ -237,9 +239,11 @@ CONNECTION_COMMANDS: Final[list[Command]] = [
     NodeCommand("PING [message]", -1, _ping, "Checks the connection."),
     NodeCommand("ECHO message", 2, _echo, "Returns the message."),
     NodeCommand("QUIT", -1, _quit, "Closes the connection."),
-    NodeCommand("RESET", 1, _reset, "Makes the connection like a new one."),
+    NodeCommand("RESET", 1, _reset, "Resets the connection's state."),
     NodeCommand("SELECT number|namespace", 2, _select, "Chooses a database or a namespace."),
-    NodeCommand("AUTH [user] password", -2, _auth, "Takes an API key as the password."),
+    NodeCommand(
+        "AUTH [user] password", -2, _auth, "Authenticates with an API key as the password."
+    ),
     NodeCommand(
         "HELLO [2|3] [AUTH user password] [SETNAME name]", -1, _hello, "Chooses RESP2 or RESP3."
     ),
@@ -248,10 +252,17 @@ CONNECTION_COMMANDS: Final[list[Command]] = [
     NodeCommand(
         "CLIENT|LIST [TYPE type|ID id ...]", -2, _list, "Lists this node's clients.", "admin"
     ),
-    NodeCommand("CLIENT|KILL filter [value ...]", -3, _kill, "Disconnects clients here.", "admin"),
+    NodeCommand(
+        "CLIENT|KILL filter [value ...]", -3, _kill, "Disconnects clients of this node.", "admin"
+    ),
     NodeCommand("CLIENT|GETNAME", 2, _get_name, "Returns the name of the connection."),
     NodeCommand("CLIENT|SETNAME name", 3, _set_name, "Names the connection."),
-    NodeCommand("CLIENT|SETINFO LIB-NAME|LIB-VER value", 4, _set_info, "Names the library."),
+    NodeCommand(
+        "CLIENT|SETINFO LIB-NAME|LIB-VER value",
+        4,
+        _set_info,
+        "Sets the client library's name or version.",
+    ),
     NodeCommand("CLIENT|NO-EVICT ON|OFF", 3, _switch, "Has no effect: nothing is evicted."),
     NodeCommand("CLIENT|NO-TOUCH ON|OFF", 3, _switch, "Has no effect: nothing is evicted."),
     NodeCommand("CLIENT|REPLY ON|OFF|SKIP", 3, _reply, "Turns replies on or off."),

@@ -52,7 +52,7 @@ NO_COMMAND: Final = "unknown"
 """The operation in metrics for what is not in the table."""
 _ERROR: Final = 45
 """A minus, the first byte of an error."""
-_WRONG: Final = malformed("the command is wrong, or does not fit its keys")
+_WRONG: Final = malformed("the Redis command is invalid, or does not fit the type of its keys")
 _KEPT_WORDS: Final = 4
 _AT_NODE: Final = -1
 _IN_STEPS: Final[dict[str, Serve]] = {**PAGED, "watch": transactions.watch}
@@ -405,7 +405,7 @@ class RespDoor(SerialDoor):
     def _step(self, outcomes: list[Outcome] | None) -> bytes:
         """Goes on to the next step, or returns the reply."""
         steps = self._steps
-        assert steps is not None, "no command is under way"
+        assert steps is not None, "no command is in progress"
         cause: Refusal | None = None
         try:
             # Compiled, `next` would drop the value of the end.

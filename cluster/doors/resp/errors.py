@@ -19,20 +19,24 @@ if TYPE_CHECKING:
     from flo.wire.status import Refusal
 
 NO_AUTH: Final = (
-    "NOAUTH Authentication required. Give the client an API key as its password: make one with"
-    " `flo key create`. Sentinel clients need it twice: also in sentinel_kwargs or sentinelPassword"
+    "NOAUTH Authentication required. Use an API key as the client's password: create one with "
+    "`flo key create`. Sentinel clients need it twice: also in sentinel_kwargs or "
+    "sentinelPassword"
 )
 _SHOWN_BYTES: Final = 128
 _INSTEAD: Final = {
     "use EVAL": "FUNCTION FCALL FCALL_RO MODULE",
-    "a script ends by itself within a second, and has no debugger": "SCRIPT|KILL SCRIPT|DEBUG",
+    (
+        "scripts are limited to 1 to 30 s of CPU time, depending on their data, and cannot be "
+        "debugged"
+    ): "SCRIPT|KILL SCRIPT|DEBUG",
     "read the values, and compute this in the client": "LCS",
-    "the last id only grows. Use XADD with that id, then XDEL": "XSETID",
+    "a stream's last ID can only increase. Use XADD with that ID, then XDEL": "XSETID",
     "every write is on disk before its reply": "SAVE BGSAVE BGREWRITEAOF LASTSAVE WAITAOF",
-    "nodes replicate by themselves; connect to any node as to a single Redis": (
+    "replication is automatic; connect to any node as to a standalone Redis server": (
         "REPLICAOF SLAVEOF FAILOVER PSYNC SYNC REPLCONF CLUSTER ASKING READONLY READWRITE"
     ),
-    "nodes elect leaders by themselves. To move clients off a node, use flo cluster drain": (
+    "failover is automatic. To move clients off a node, use flo cluster drain": (
         "SENTINEL|FAILOVER SENTINEL|SIMULATE-FAILURE SENTINEL|IS-MASTER-DOWN-BY-ADDR"
     ),
     "the nodes are the sentinels, and their only setting is [redis] master_name in flo.toml": (
@@ -41,7 +45,7 @@ _INSTEAD: Final = {
     ),
     "use flo cluster status": "MONITOR SLOWLOG LATENCY DEBUG OBJECT MEMORY LOLWUT",
     "send the node SIGTERM": "SHUTDOWN",
-    "make API keys with flo key create, and send one with AUTH": "ACL",
+    "create API keys with flo key create, and send one with AUTH": "ACL",
     "copy keys with flo import redis, or with flo export and flo import": (
         "DUMP RESTORE RESTORE-ASKING MIGRATE MOVE SWAPDB"
     ),

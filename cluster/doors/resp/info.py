@@ -128,7 +128,12 @@ def _done(_client: Client, _words: Words) -> bytes:
 SERVER_COMMANDS: Final[list[Command]] = [
     NodeCommand("INFO [section ...]", -1, _info, "Describes this node."),
     NodeCommand("TIME", 1, _time, "Returns the time of this node."),
-    NodeCommand("WAIT replicas timeout", 3, _wait, "Tells at once how many followers have it."),
+    NodeCommand(
+        "WAIT replicas timeout",
+        3,
+        _wait,
+        "Returns a replica count without waiting: writes are already replicated.",
+    ),
     NodeCommand("FLUSHALL [ASYNC|SYNC]", -1, flush_all, "Empties all databases.", "write admin"),
     *CONFIG_COMMANDS,
     NodeCommand("SLOWLOG|GET [count]", -2, _none, "Returns an empty list.", "admin"),

@@ -20,7 +20,10 @@ _EMPTY_LINES: Final = re.compile(rb"(?:\r?\n)+")
 _ESCAPE: Final = re.compile(rb"\\(x[0-9a-fA-F]{2}|.)")
 _ESCAPED: Final = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
 _HTTP_VERSION: Final = re.compile(rb"""HTTP/\d[^"']*""", re.IGNORECASE)
-_IS_HTTP: Final = "this looks like HTTP: use another connection for it, or quote the word"
+_IS_HTTP: Final = (
+    "this looks like HTTP on a Redis connection: send HTTP on a separate connection, or quote "
+    "the argument"
+)
 
 
 class ProtocolError(Exception):

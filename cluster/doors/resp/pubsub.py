@@ -213,8 +213,8 @@ def _listing(client: Client, kind: int, glob: bytes | None) -> Steps[bytes]:
     answers = yield from _answers_to(client, poll)
     if TOO_MANY in answers:
         return error(
-            f"ERR the channels of a node have more than {LISTED_BYTES_MAX >> 20} MiB: give a"
-            " pattern that matches fewer"
+            f"ERR a node's channel list exceeds {LISTED_BYTES_MAX >> 20} MiB: use a pattern that "
+            "matches fewer channels"
         )
     names = {cast(bytes, name) for answer in answers for name in answer}
     return integer(len(names)) if kind == PATTERN else bulks(sorted(names))
@@ -234,16 +234,22 @@ PUBSUB_COMMANDS: Final[list[Command]] = [
         "SUBSCRIBE channel [channel ...]", -2, partial(_subscribe, CHANNEL), "Listens to channels."
     ),
     _row(
-        "UNSUBSCRIBE [channel ...]", -1, partial(_unsubscribe, CHANNEL), "Leaves channels, or all."
+        "UNSUBSCRIBE [channel ...]",
+        -1,
+        partial(_unsubscribe, CHANNEL),
+        "Unsubscribes from some or all channels.",
     ),
     _row(
         "PSUBSCRIBE pattern [pattern ...]",
         -2,
         partial(_subscribe, PATTERN),
-        "Listens to the channels that match.",
+        "Subscribes to channels that match patterns.",
     ),
     _row(
-        "PUNSUBSCRIBE [pattern ...]", -1, partial(_unsubscribe, PATTERN), "Leaves patterns, or all."
+        "PUNSUBSCRIBE [pattern ...]",
+        -1,
+        partial(_unsubscribe, PATTERN),
+        "Unsubscribes from some or all patterns.",
     ),
     _row("SPUBLISH channel message", 3, _publish, "Sends a message on a shard channel."),
     _row(
@@ -256,7 +262,7 @@ PUBSUB_COMMANDS: Final[list[Command]] = [
         "SUNSUBSCRIBE [channel ...]",
         -1,
         partial(_unsubscribe, SHARD),
-        "Leaves shard channels, or all.",
+        "Unsubscribes from some or all shard channels.",
     ),
     _row(
         "PUBSUB|CHANNELS [pattern]",
@@ -270,7 +276,7 @@ PUBSUB_COMMANDS: Final[list[Command]] = [
         partial(_numsub, CHANNEL),
         "Counts the subscribers of channels.",
     ),
-    _row("PUBSUB|NUMPAT", 2, _numpat, "Counts the different patterns."),
+    _row("PUBSUB|NUMPAT", 2, _numpat, "Counts the distinct subscribed patterns."),
     _row(
         "PUBSUB|SHARDCHANNELS [pattern]",
         -2,

@@ -161,7 +161,7 @@ class Reader:
                     self._length -= skipped
                     return at + skipped
                 if data[end] != _CR or data[end + 1] != _LF:
-                    raise ProtocolError("a bulk string does not end after its length")
+                    raise ProtocolError("a bulk string does not end after its declared length")
                 self._end_word(data[at:end])
                 at = end + 2
             elif not self._left and data[at] != _STAR:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
 
 _DOWN: Final = ",s_down,disconnected"
-_CUT_OFF: Final = "This node reaches no majority of the cluster: ask another node"
+_CUT_OFF: Final = "This node cannot reach a majority of the cluster: try another node"
 _NO_MASTER: Final = error(f"MASTERDOWN {_CUT_OFF}")
 
 
@@ -208,14 +208,14 @@ def _role(_client: Client, _words: Words) -> bytes:
 
 
 SENTINEL_COMMANDS: Final[list[Command]] = [
-    NodeCommand("ROLE", 1, _role, "Returns master, since every node takes writes."),
+    NodeCommand("ROLE", 1, _role, "Returns master, since every node accepts writes."),
     NodeCommand(
         "SENTINEL|GET-MASTER-ADDR-BY-NAME name", 3, _address, "Returns the node to connect to."
     ),
-    NodeCommand("SENTINEL|MASTER name", 3, _master, "Describes that node."),
-    NodeCommand("SENTINEL|MASTERS", 2, _masters, "Lists that node as the only master."),
+    NodeCommand("SENTINEL|MASTER name", 3, _master, "Describes the node reported as master."),
+    NodeCommand("SENTINEL|MASTERS", 2, _masters, "Lists the one node reported as master."),
     NodeCommand("SENTINEL|REPLICAS name", 3, _replicas, "Lists the nodes other than the master."),
-    NodeCommand("SENTINEL|SLAVES name", 3, _replicas, "Is the same as SENTINEL REPLICAS."),
+    NodeCommand("SENTINEL|SLAVES name", 3, _replicas, "Alias of SENTINEL REPLICAS."),
     NodeCommand("SENTINEL|SENTINELS name", 3, _sentinels, "Lists the nodes other than this one."),
     NodeCommand("SENTINEL|CKQUORUM name", 3, _check_quorum, "Checks that a majority is up."),
     NodeCommand("SENTINEL|MYID", 2, _own_id, "Returns the id of this node as a sentinel."),

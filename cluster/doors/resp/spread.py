@@ -102,9 +102,11 @@ def _scan(client: Client, words: Words) -> Steps[bytes]:
         elif place.namespace == space.namespace and place.partition in space.partitions:
             pages.place = place
         else:
-            raise CommandError("ERR invalid cursor: it is of another database; start with 0")
+            raise CommandError("ERR invalid cursor: it belongs to another database; start with 0")
         if restarts > RESTARTS_MAX:
-            raise CommandError("ERR invalid cursor: no node knows it; start the scan again with 0")
+            raise CommandError(
+                "ERR invalid cursor: it is unknown or has expired; start the scan again with 0"
+            )
     keys = yield from pages.read()
     while pages.place is not None and not pages.place.after and len(keys) < count:
         more = yield from pages.read()

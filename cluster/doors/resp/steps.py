@@ -74,7 +74,9 @@ def values_of(asks: list[Ask]) -> Steps[list[object]]:
             if none_ran or len(asks) == 1 or isinstance(asks[0].body, RedisRead):
                 raise RefusedError(outcome)
             raise RefusedError(
-                answer_lost(f"some partitions may have their part: {outcome.message}")
+                answer_lost(
+                    f"the command may have been applied in only some partitions: {outcome.message}"
+                )
             )
         value = decode_reply(outcome.replies[0])
         if isinstance(value, ReplyError):

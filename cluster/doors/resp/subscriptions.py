@@ -103,13 +103,13 @@ class Subscriptions:
         nbytes = sum([_bytes_of(kind, name) for name in set(names).difference(client.names[kind])])
         if client.subscribed_bytes + nbytes > CLIENT_BYTES_MAX:
             raise CommandError(
-                f"ERR too many subscriptions: those of a connection take {CLIENT_BYTES_MAX >> 20}"
-                " MiB at most; unsubscribe, or use a further connection"
+                f"ERR too many subscriptions: the limit is {CLIENT_BYTES_MAX >> 20} MiB per "
+                "connection; unsubscribe, or open another connection"
             )
         if self.nbytes + nbytes > NODE_BYTES_MAX:
             raise CommandError(
-                f"ERR too many subscriptions: those of a node take {NODE_BYTES_MAX >> 20} MiB at"
-                " most; unsubscribe, or connect to another node"
+                f"ERR too many subscriptions: the limit is {NODE_BYTES_MAX >> 20} MiB per node; "
+                "unsubscribe, or connect to another node"
             )
 
     def add(self, client: Client, kind: int, name: bytes) -> None:

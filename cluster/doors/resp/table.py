@@ -154,7 +154,12 @@ GROUPS: Final[dict[str, list[Command]]] = {
         NodeCommand("COMMAND|LIST", -2, _list, "Lists the names of the commands."),
         NodeCommand("COMMAND|INFO [name ...]", -2, _info, "Returns arity, flags and keys."),
         NodeCommand("COMMAND|DOCS [name ...]", -2, _docs, "Returns summary and syntax."),
-        NodeCommand("COMMAND|GETKEYS command [word ...]", -4, _get_keys, "Finds the keys."),
+        NodeCommand(
+            "COMMAND|GETKEYS command [word ...]",
+            -4,
+            _get_keys,
+            "Returns the key arguments of a command.",
+        ),
     ],
 }
 

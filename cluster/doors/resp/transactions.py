@@ -41,10 +41,12 @@ _NODE_BYTES_MAX: Final = 2 << 20
 """Of the replies that the node adds itself."""
 _ADMIN_BYTES: Final = 32 << 10
 """What a command counts that may work long for a short reply."""
-_TOO_MUCH: Final = "ERR too many commands for the node in one transaction: send this outside MULTI"
+_TOO_MUCH: Final = (
+    "ERR too many server or connection commands in one transaction: send this command outside MULTI"
+)
 
 NEVER_QUEUED: Final = frozenset(("multi", "exec", "discard", "watch", "quit", "reset"))
-_OTHER_DATABASE: Final = "CROSSSLOT a transaction stays in one database, from WATCH to EXEC"
+_OTHER_DATABASE: Final = "CROSSSLOT a transaction must stay in one database, from WATCH to EXEC"
 
 
 def watch(client: Client, words: Words) -> Steps[bytes]:
@@ -94,7 +96,7 @@ def _discard(client: Client, words: Words) -> bytes:
 
 def queue(client: Client, row: Command, words: Words) -> bytes:
     transaction = client.transaction
-    assert transaction is not None, "MULTI comes first"
+    assert transaction is not None, "a command was queued without MULTI"
     if row.name == "flushall" or (row.name == "select" and words[1] != b"%d" % client.number):
         return refuse(client, _OTHER_DATABASE)
     if row.name in ("hello", "client|reply") or row.name in SUBSCRIBING:

@@ -107,7 +107,7 @@ class WebSocketDoor(PushingDoor):
         self._flo = FloDoor(self._limits)
 
     def farewell(self) -> bytes:
-        return self._close(CloseCode.GOING_AWAY, "the node closes the connection")
+        return self._close(CloseCode.GOING_AWAY, "the node is closing the connection")
 
     @property
     def _is_closed(self) -> bool:
@@ -119,7 +119,7 @@ class WebSocketDoor(PushingDoor):
         for at in range(0, len(data), _PORTION_BYTES):
             found += self._flo.receive(data[at : at + _PORTION_BYTES])
             if len(found) > MESSAGE_REQUESTS_MAX:
-                reason = f"a message has at most {MESSAGE_REQUESTS_MAX} requests"
+                reason = f"a WebSocket message can contain at most {MESSAGE_REQUESTS_MAX} requests"
                 self._socket.fail(CloseCode.MESSAGE_TOO_BIG, reason)
                 return False
         for item in found:
@@ -181,4 +181,4 @@ class WebSocketDoor(PushingDoor):
         if self._is_heard or self._link.is_behind:
             self._timer = self._loop.call_later(PING_S - PONG_S, self._ping)
         else:
-            self._link.cut_off(f"answered no ping for {PONG_S:g} s")
+            self._link.cut_off(f"did not respond to a ping within {PONG_S:g} s")

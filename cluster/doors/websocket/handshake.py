@@ -44,11 +44,15 @@ def answer_handshake(request: Request, guard: Guard, visitor: Visitor) -> tuple[
         return False, problem(denial[0], denial[1], denial[2])
     key = request.header(b"sec-websocket-key")
     if request.method != "GET" or request.version != "1.1" or not _KEY.fullmatch(key):
-        detail = "a WebSocket begins with GET in HTTP/1.1, and a Sec-WebSocket-Key of 16 bytes"
+        detail = (
+            "a WebSocket handshake requires an HTTP/1.1 GET with a Sec-WebSocket-Key of 16 bytes"
+        )
         return False, problem(400, "malformed", detail)
     if request.header(b"sec-websocket-version") != b"13":
         served = b"sec-websocket-version: 13\r\n"
-        return False, problem(426, "websocket_version", "use version 13 of WebSocket", more=served)
+        return False, problem(
+            426, "websocket_version", "unsupported WebSocket version: use version 13", more=served
+        )
     offered = [each.strip() for each in request.header(b"sec-websocket-protocol").split(b",")]
     if SUBPROTOCOL not in offered:
         detail = "ask for the subprotocol flo-proto, as in new WebSocket(url, 'flo-proto')"

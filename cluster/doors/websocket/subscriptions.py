@@ -69,9 +69,11 @@ class Subscriptions:
         """Turns the request into one for the end of the stream, or refuses it."""
         refusal = None
         if body.id in self._by_id:
-            refusal = out_of_range(f"subscription {body.id} exists: choose another id")
+            refusal = out_of_range(f"subscription {body.id} already exists: choose another id")
         elif len(self._by_id) >= SUBSCRIPTIONS_MAX:
-            refusal = out_of_range(f"a connection has at most {SUBSCRIPTIONS_MAX} subscriptions")
+            refusal = out_of_range(
+                f"a connection can have at most {SUBSCRIPTIONS_MAX} subscriptions"
+            )
         if refusal is not None:
             return Replied(self._message(request.encode(refusal)))
         self._made += 1

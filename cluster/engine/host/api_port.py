@@ -42,15 +42,16 @@ class ApiPort:
         except OSError as error:
             if self._retry_at is None:
                 logger.warning(
-                    "cannot listen for Ironflow's clients on %s: %s. The node runs without that"
-                    " API until the port is free; --ironflow-port chooses another, or 0 for none",
+                    "cannot listen for Ironflow clients on %s: %s. The node runs without that "
+                    "API until the port is free; set --ironflow-port to another port, or to 0 to "
+                    "disable the API",
                     self._address,
                     (error.strerror or str(error)).partition(" (")[0],
                 )
             self._retry_at = self._clock.monotonic() + RETRY_S
             return
         if self._retry_at is not None:
-            logger.info("%s is free now, and serves Ironflow's clients", self._address)
+            logger.info("%s is free now: listening for Ironflow clients", self._address)
         keep_from_children(listener.fileno())
         self.listener, self._retry_at = listener, None
 

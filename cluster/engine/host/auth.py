@@ -10,7 +10,7 @@ from cluster.engine.host.key_requests import DOOR, Desk, Outcome, denial_of, who
 from cluster.gate.callers import Caller, origin_of
 from cluster.gate.gate import Gate
 
-_NO_DESK = Denial("unimplemented", "this engine cannot change keys: use `flo key`")
+_NO_DESK = Denial("unimplemented", "this engine cannot manage API keys: use `flo key`")
 
 
 class GatePorter:

@@ -110,7 +110,7 @@ class InlineEngine:
                 self.assign(self._duty)
                 await engine.run()
         except Exception as error:
-            logger.exception("the engine cannot go on")
+            logger.exception("the engine is stopping after an unexpected error")
             self._ending = f"ended with {type(error).__name__}"
 
     def _new_client(self) -> FloClient:

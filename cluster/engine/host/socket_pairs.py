@@ -24,7 +24,7 @@ class PairConnector:
 
     async def connect(self, endpoint: Endpoint, on_lost: LostCallback) -> Channel:
         if not self._outbox.is_empty:
-            raise OSError("the node does not read")
+            raise OSError("cannot connect: the node has not read the engine's earlier messages yet")
         codec = ClientConnection(
             max_frame_bytes=_ANSWER_BYTES_MAX, max_outstanding=UNANSWERED_MAX + 1
         )

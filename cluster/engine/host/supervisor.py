@@ -111,7 +111,7 @@ class Supervisor:
         state, ending = self.state, running.ending()
         if ending is not None:
             if self._silent_s >= KILL_AFTER_S:
-                ending = f"was killed, as it had not answered for {KILL_AFTER_S:g} s"
+                ending = f"was killed after not responding for {KILL_AFTER_S:g} s"
             self._ended(ending, now)
         elif self._silent_s >= KILL_AFTER_S:
             running.kill()
@@ -120,19 +120,19 @@ class Supervisor:
             if state.failures and now - self._start_at >= STEADY_S:
                 self._become(EngineState(ENGINE_UP, state.restarts))
             elif state.state != ENGINE_UP:
-                logger.info("the engine runs")
+                logger.info("the engine is running")
                 self._become(state._replace(state=ENGINE_UP))
         else:
             self._silent_s += passed_s
             if self._silent_s >= DOWN_AFTER_S and state.state != ENGINE_DOWN:
                 if state.state == ENGINE_UP:
-                    logger.warning("the engine has not answered for %g s", DOWN_AFTER_S)
+                    logger.warning("the engine has not responded for %g s", DOWN_AFTER_S)
                 self._become(state._replace(state=ENGINE_DOWN))
 
     def _ended(self, ending: str, now: float) -> None:
         failures = self.state.failures
         pause_s = min(PAUSE_MAX_S, PAUSE_FIRST_S * 2.0 ** min(failures, 16))
-        logger.error("the engine %s; it starts again in %.1f s", ending, pause_s)
+        logger.error("the engine %s; restarting it in %.1f s", ending, pause_s)
         self.running, self._start_at = None, now + pause_s
         self._become(EngineState(ENGINE_DOWN, self.state.restarts, failures + 1, ending))
 

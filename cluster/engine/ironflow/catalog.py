@@ -10,7 +10,9 @@ from cluster.engine.ironflow.calls import Rest, Route, Socket, Watch
 ANY = "*"
 """The verb of a whole group of REST routes."""
 WEBSOCKET = "WebSocket"
-ONE_RIGHT = "a key has one permission, in one environment or in all; see `flo key create --help`"
+ONE_RIGHT = (
+    "an API key has one permission, for one environment or for all; see `flo key create --help`"
+)
 
 _PART = re.compile(r"\{[^}]*\}")
 
@@ -191,7 +193,8 @@ AREAS = (
     _area(
         "Organizations, tenants, platform",
         _groups("orgs tenants platform"),
-        instead="give each tenant an environment, and a key with `flo key create --namespace`",
+        instead="create an environment for each tenant, and an API key with `flo key create "
+        "--namespace`",
     ),
     _area(
         "Roles, policies",
@@ -199,11 +202,13 @@ AREAS = (
         _rest("apikeys/{id}/roles", "PUT"),
         instead=ONE_RIGHT,
     ),
-    _area("Users", _groups("users"), instead="give each person a key with `flo key create`"),
+    _area(
+        "Users", _groups("users"), instead="create an API key for each person with `flo key create`"
+    ),
     _area(
         "Audit of authorization",
         _methods("Audit", "GetAuthAuditTrail"),
-        instead="`flo audit` shows who has changed keys, and done what else needs admin",
+        instead="`flo audit` lists API key changes and other admin operations",
     ),
     _area(
         "Histories of definitions",

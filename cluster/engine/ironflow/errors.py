@@ -42,7 +42,8 @@ def too_large(message: str) -> ApiError:
 def enterprise_only(what: str, instead: str) -> ApiError:
     """What Ironflow answers without a licence. The SDKs know it by the status."""
     message = (
-        f"{what} belongs to Ironflow's enterprise edition, and Flo does not have it: {instead}"
+        f"{what} is a feature of Ironflow's enterprise edition, which Flo does not support: "
+        f"{instead}"
     )
     return ApiError("failed_precondition", message, status=402)
 
@@ -53,8 +54,8 @@ def refusal_of(error: Exception, call: str) -> ApiError:
         return error
     if isinstance(error, exceptions.FloError) and (refusal := _of_cluster(error)) is not None:
         return refusal
-    _logger.error("the call %s has failed", call, exc_info=error)
-    return ApiError("internal", "an internal error: the node's log has the details")
+    _logger.error("Ironflow API call %s failed", call, exc_info=error)
+    return ApiError("internal", "internal error: see the node's log for details")
 
 
 def status_of(error: ApiError, *, is_connect: bool = False) -> int:

@@ -25,7 +25,9 @@ class ReplyPermit:
             async with asyncio.timeout(WAIT_S):
                 self._is_held = await self._permits.acquire()
         except TimeoutError:
-            message = "too many large replies are being built: try again later, or ask for less"
+            message = (
+                "too many large responses are in progress: try again later, or ask for less data"
+            )
             raise ApiError("resource_exhausted", message) from None
 
     def release(self) -> None:

@@ -25,8 +25,8 @@ async def publish(call: Call, request: Message) -> Message:
     topic, key = _topic_of(request), request.get("idempotency_key", "")
     if key and not _is_word(key, NAME_BYTES_MAX):
         raise invalid(
-            f"the idempotency key {key!r:.80}: give at most {NAME_BYTES_MAX} bytes without spaces"
-            " or control characters"
+            f"invalid idempotency key {key!r:.80}: expected at most {NAME_BYTES_MAX} bytes "
+            "without spaces or control characters"
         )
     data = dump(request.get("data", {}))
     if len(data) > EVENT_BYTES_MAX:
@@ -99,14 +99,16 @@ def _topic_of(request: Message) -> str:
     topic: str = request.get("topic", "")
     if not _is_word(topic, _TOPIC_BYTES_MAX) or not all(topic.split(".")):
         raise invalid(
-            f"the topic {topic!r:.80}: give a name such as order.paid, of at most"
-            f" {_TOPIC_BYTES_MAX} bytes, without spaces or empty segments"
+            f"invalid topic {topic!r:.80}: expected a name such as order.paid, of at most "
+            f"{_TOPIC_BYTES_MAX} bytes, without spaces or empty segments"
         )
     if "*" in topic or ">" in topic:
-        raise invalid(f"the topic {topic!r:.80}: only subscriptions take wildcards")
+        raise invalid(f"invalid topic {topic!r:.80}: wildcards are allowed only in subscriptions")
     for prefix in _RESERVED:
         if topic.startswith(prefix):
-            raise invalid(f"the topic {topic!r:.80} has the reserved prefix {prefix!r}: drop it")
+            raise invalid(
+                f"the topic {topic!r:.80} has the reserved prefix {prefix!r}: remove the prefix"
+            )
     return topic
 
 

@@ -35,7 +35,7 @@ def load(body: bytes, what: str = "the body") -> Any:  # noqa: ANN401
     try:
         value = json.loads(body, parse_constant=_no_number, parse_float=_finite)
     except ValueError as error:
-        raise invalid(f"{what} is no JSON: {error}") from None
+        raise invalid(f"{what} is not valid JSON: {error}") from None
     except RecursionError:
         _too_deep(what)
     if body.count(b"[") + body.count(b"{") > DEPTH_MAX:
@@ -82,7 +82,7 @@ def number_in(query: Mapping[str, str], name: str, default: int) -> int:
     """Raises ApiError."""
     text = query.get(name) or str(default)
     if not (text.isascii() and text.isdigit() and len(text) < 10):
-        raise invalid(f"{name} of {text!r:.80}: give a whole number")
+        raise invalid(f"invalid {name} {text!r:.80}: expected a whole number")
     return int(text)
 
 
@@ -95,7 +95,9 @@ def time_ms(what: str, text: str) -> int:
     try:
         return (datetime.fromisoformat(text) - _EPOCH) // _MS
     except (ValueError, TypeError):
-        raise invalid(f"{what} of {text!r:.80}: give a time such as 2030-01-31T09:00:00Z") from None
+        raise invalid(
+            f"{what} must be a time such as 2030-01-31T09:00:00Z, not {text!r:.80}"
+        ) from None
 
 
 def _finite(text: str) -> float:
@@ -104,7 +106,7 @@ def _finite(text: str) -> float:
 
 
 def _no_number(text: str) -> NoReturn:
-    raise ValueError(f"{text:.40} is no finite number")
+    raise ValueError(f"{text:.40} is not a finite number")
 
 
 def _too_deep(what: str) -> NoReturn:

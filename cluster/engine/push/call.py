@@ -57,7 +57,7 @@ class Call:
             await self._fail(self._text_of(error), error.retry_after_ms)
         except Exception as error:
             if not isinstance(error, FloError):
-                _logger.error("%s was not pushed", self, exc_info=error)
+                _logger.error("cannot push %s to its HTTP endpoint", self, exc_info=error)
             await self._fail(text_of(describe(error)))
         finally:
             keeping.cancel()
@@ -91,7 +91,7 @@ class Call:
         with suppress(ValueError, RecursionError, TypeError, KeyError):
             if json.loads(answer)["task"] == task.task:
                 return
-        raise CallError("answered, but is no endpoint of an App: check the path of the URL")
+        raise CallError("responded, but is not an endpoint of a Flo App: check the path of the URL")
 
     async def _post_job(self) -> None:
         from cluster.engine.push import ironflow  # The pusher has loaded it for this dialect.

@@ -48,10 +48,10 @@ def outcome_of(answer: bytes) -> Message:
     try:
         fields = load(answer, "its body")
     except ApiError as error:
-        raise CallError(f"answered, but {error.message}") from None
+        raise CallError(f"returned an invalid response: {error.message}") from None
     if not isinstance(fields, dict) or fields.get("status") not in _STATUSES:
         raise CallError(
-            "answered without a status of completed, yielded or failed: check the path of the URL"
+            "responded without a status of completed, yielded or failed: check the path of the URL"
         )
     outcome = {name: fields[name] for name in ("status", "yield", "error") if name in fields}
     return outcome | {"steps": fields.get("steps") or [], "output": fields.get("result")}
@@ -79,4 +79,4 @@ async def report(gateway: Gateway, worker: bytes, job: Message, outcome: Message
         await insist(send)
     except ApiError as error:
         if error.name != "STALE_EXECUTION":
-            raise CallError(f"gave an answer that is refused: {error.message}") from None
+            raise CallError(f"returned a response that was rejected: {error.message}") from None

@@ -120,9 +120,9 @@ async def _read(answer: aiohttp.ClientResponse, bytes_max: int) -> bytes | None:
 
 def _failure(error: Exception, timeout_ms: int) -> str:
     if isinstance(error, aiohttp.ConnectionTimeoutError):
-        return f"took no connection within {CONNECT_S:g} s: check the URL and the firewall"
+        return f"accepted no connection within {CONNECT_S:g} s: check the URL and the firewall"
     if isinstance(error, TimeoutError):
-        return f"did not answer within {timeout_ms / 1000:g} s: give the function a longer timeout"
+        return f"did not answer within {timeout_ms / 1000:g} s: increase the function's timeout"
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         why = getattr(error.certificate_error, "verify_message", "")
         return f"has a certificate that this node does not trust ({why}): see SSL_CERT_FILE"
@@ -130,11 +130,13 @@ def _failure(error: Exception, timeout_ms: int) -> str:
         cause = error.os_error
         is_plain = not isinstance(cause, ssl.SSLError | socket.gaierror) and (cause.errno or 0) > 0
         why = os.strerror(cause.errno or 0) if is_plain else str(cause)
-        return f"cannot be reached ({why:.200}): check that it runs, and that the nodes reach it"
+        return (
+            f"cannot be reached ({why:.200}): check that it is running and reachable from the nodes"
+        )
     if isinstance(error, ValueError | ValidationError):
-        return "has a URL that the engine does not call: register the function again with another"
+        return "has an invalid or disallowed URL: register the function again with another URL"
     # Not the error's text, which has the URL or what the other side has sent.
-    return f"broke off, or does not speak HTTP ({type(error).__name__})"
+    return f"closed the connection early, or does not speak HTTP ({type(error).__name__})"
 
 
 def _refusal(answer: aiohttp.ClientResponse, body: bytes, *, is_signed: bool) -> str:
@@ -143,12 +145,12 @@ def _refusal(answer: aiohttp.ClientResponse, body: bytes, *, is_signed: bool) ->
         text += f" ({said})"
     if answer.status == 401:
         if is_signed:
-            return f"{text}: its signing key must be the one that {_SET_KEY} has stored"
-        return f"{text}, and calls are unsigned: store its signing key with {_SET_KEY}"
+            return f"{text}: the endpoint's signing key must match the one stored with {_SET_KEY}"
+        return f"{text}, and calls are unsigned: store the endpoint's signing key with {_SET_KEY}"
     if 300 <= answer.status < 400:
         with suppress(ValueError):
             goal = shown(urlsplit(answer.headers.get("location", "")).geturl())
-            text += f" and leads to {goal!r}"
+            text += f" and redirects to {goal!r}"
         return f"{text}: the engine follows no redirect, so register the final URL"
     return text
 

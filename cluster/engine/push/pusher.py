@@ -162,7 +162,12 @@ class Pusher:
         except FloError as error:
             # The node's own log tells of an outage.
             level = logging.DEBUG if error.retryable else logging.WARNING
-            _logger.log(level, "partition %d gives no runs to push: %s", partition, error)
+            _logger.log(
+                level,
+                "cannot fetch runs for push endpoints from partition %d: %s",
+                partition,
+                error,
+            )
             await asyncio.sleep(PAUSES.pause_s(3 if error.retryable else 10))
         finally:
             for each in targets:

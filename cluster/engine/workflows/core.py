@@ -109,7 +109,11 @@ class _Core:
     async def _enter(self) -> Result | None:
         turn, state = self._turn, self._state
         if state.advances >= ADVANCES_MAX:
-            raise StepError(BROKEN, f"{ADVANCES_MAX} steps have followed without a call or a wait")
+            raise StepError(
+                BROKEN,
+                f"the workflow ran {ADVANCES_MAX} steps in a row without calling an action or "
+                "waiting: check its transitions for an endless loop",
+            )
         state.step, state.advances = state.place, state.advances + 1
         state.tries = state.first_ms = state.polls = 0
         state.plan, state.has_failed = None, False

@@ -102,8 +102,10 @@ class _Definition:
         top.text("namespace")
         name = top.name("name", needed=True)
         if name and wanted not in (None, name):
-            differs = f"the name {quoted(name)} is not {quoted(wanted or '')}"
-            top.tell("name", f"{differs}, under which the text is deployed: make them the same")
+            differs = f"the workflow's name {quoted(name)} differs from {quoted(wanted or '')}"
+            top.tell(
+                "name", f"{differs}, the name it is deployed under: use the same name for both"
+            )
         output = top.node("output")
         program: Program = {
             "format": FORMAT,
@@ -128,7 +130,9 @@ class _Definition:
         for name, key, node in self._top.entries("terminals", ENTRIES_MAX):
             if name in found or name in self._steps:
                 other = "built-in terminal" if name in found else "step"
-                self._reader.tell(key, f"a {other} has the name {quoted(name)}: choose another")
+                self._reader.tell(
+                    key, f"a {other} already has the name {quoted(name)}: choose another"
+                )
             what, keys = f"the terminal {quoted(name)}", "status output description"
             fields = Fields(self._reader, None if node.is_null else node, what, keys)
             fields.text("description")
@@ -199,7 +203,7 @@ class _Definition:
             step["each"] = [] if path is None else self._templates.path(each, path)
             step["concurrency"] = fields.count("concurrency", 10, 1, WAITS_MAX)
             if "plan" in step or poll:
-                remedy = "run a child workflow for each item, which has the plan or the poll"
+                remedy = "move the plan or poll into a child workflow, and run that for each item"
                 fields.tell("for_each", f"'for_each' cannot have a plan or a poll: {remedy}")
         elif "concurrency" in fields:
             fields.tell("concurrency", "only a step with 'for_each' can have 'concurrency'")
@@ -210,7 +214,7 @@ class _Definition:
             fields = Fields(self._reader, item, "a search attribute", "name from|path type")
             name = fields.name("name", needed=True, most=64)
             if name and name in found:
-                fields.tell("name", f"there is a search attribute {quoted(name)}: rename one")
+                fields.tell("name", f"duplicate search attribute {quoted(name)}: rename one")
             kind = fields.choice("type", ("string", "number", "timestamp"))
             node, text = fields.node("from", needed=True), fields.name("from", most=1024)
             if node is not None and text:

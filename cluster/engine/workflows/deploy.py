@@ -31,8 +31,8 @@ from flo.wire.run_terms import Define, Next
 SETTINGS = Settings(attempts=5, lease_ms=10_000, backoff_max_ms=10_000, task_ms=60_000)
 """Those of every workflow. They concern the engine's tasks, not the actions."""
 _NOT_PERMITTED = (
-    b"the trigger follows a stream of another namespace: deploy the workflow with a key that may"
-    b" read there too"
+    b"the trigger reads a stream of another namespace: deploy the workflow with a key that may "
+    b"read there too"
 )
 
 
@@ -47,7 +47,7 @@ class _Head(NamedTuple):
 async def serve(work: Work) -> RunReport:
     deployment = _deployment(work.task.input)
     if deployment is None:
-        message = b"the input is no deployment: use `flo workflow create`"
+        message = b"the input is not a workflow deployment: use `flo workflow create`"
         return work.report(Next.COMPLETE, output=message, outcome=terms.REFUSED)
     workflow = _Workflow(work.gateway, deployment.name)
     shown = deployment.name.decode(errors="surrogateescape")
@@ -58,7 +58,7 @@ async def serve(work: Work) -> RunReport:
             line, column, text = mistakes[0]
             text = f"line {line}, column {column}: {text}"
             if len(mistakes) > 1:
-                text += f" (`flo workflow check` tells all {len(mistakes)} mistakes)"
+                text += f" (`flo workflow check` lists all {len(mistakes)} mistakes)"
             output = text.encode(errors="backslashreplace")
             return work.report(Next.COMPLETE, output=output, outcome=terms.REFUSED)
         if not await workflow.permits(deployment.source, program):

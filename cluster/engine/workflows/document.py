@@ -87,7 +87,9 @@ def read(source: bytes) -> tuple[Node | None, list[Mistake]]:
 def _decoded(source: bytes) -> str:
     if len(source) > SOURCE_BYTES_MAX:
         remedy = "move steps into child workflows"
-        raise _UnreadableError(1, 1, f"the text has more than {SOURCE_BYTES_MAX} bytes: {remedy}")
+        raise _UnreadableError(
+            1, 1, f"the workflow definition has more than {SOURCE_BYTES_MAX} bytes: {remedy}"
+        )
     encoding = next((name for mark, name in _MARKS if source.startswith(mark)), "utf-8")
     source = source.removeprefix(codecs.BOM_UTF8)
     try:
@@ -146,7 +148,7 @@ class _Builder:
         except yaml.MarkedYAMLError as error:
             raise _syntax(text, error) from None
         except (yaml.YAMLError, ValueError, OverflowError) as error:
-            raise _UnreadableError(self._line, 1, f"this is no YAML or JSON: {error}") from None
+            raise _UnreadableError(self._line, 1, f"invalid YAML or JSON: {error}") from None
         return self._root or Node(1, 1, "", is_plain=True)
 
     def _take(self, event: Any) -> None:  # noqa: ANN401
@@ -167,7 +169,10 @@ class _Builder:
         elif isinstance(event, yaml.AliasEvent):
             named = self._anchors.get(event.anchor or "")
             if named is None:
-                cause = f"no complete value above has the anchor &{event.anchor:.60}"
+                cause = (
+                    "undefined or recursive YAML alias: no complete value above has the anchor "
+                    f"&{event.anchor:.60}"
+                )
                 raise _UnreadableError(line, column, f"{cause}: {_REMEDIES['*']}")
             self._count(Node(line, column, "", weight=named.weight, depth=named.depth), None)
             self._add(named, None)
@@ -175,7 +180,10 @@ class _Builder:
     def _count(self, node: Node, tag: str | None) -> None:
         self._weight += node.weight
         if self._weight > WEIGHT_MAX:
-            cause = f"with its aliases written out the text has more than {WEIGHT_MAX} characters"
+            cause = (
+                f"with its YAML aliases expanded, the definition has more than {WEIGHT_MAX} "
+                "characters"
+            )
             raise _UnreadableError(node.line, node.column, f"{cause}: use fewer aliases")
         if len(self._open) + node.depth > DEPTH_MAX:
             message = f"maps and lists are nested more than {DEPTH_MAX} deep"
@@ -211,7 +219,9 @@ class _Builder:
                 merged += value.value if isinstance(value.value, list) else [value]
             elif key.value in entries:
                 first = entries[key.value][0].line
-                self._tell(key, f"the key {key.value!r:.80} is in line {first} already: remove one")
+                self._tell(
+                    key, f"the key {key.value!r:.80} is already defined in line {first}: remove one"
+                )
             else:
                 entries[key.value] = key, value
         for other in merged:
@@ -231,7 +241,7 @@ def _syntax(text: str, error: yaml.MarkedYAMLError) -> _UnreadableError:
     line, column = (0, 0) if mark is None else (mark.line, mark.column)
     lines = text.split("\n")
     written = lines[line] if line < len(lines) else ""
-    message = f"this is no YAML or JSON: {error.problem}"
+    message = f"invalid YAML or JSON: {error.problem}"
     if error.context and error.context_mark is not None and error.context_mark.line != line:
         message += f" {error.context} that begins in line {error.context_mark.line + 1}"
     remedy = _REMEDIES.get(written[column : column + 1])

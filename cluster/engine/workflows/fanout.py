@@ -49,11 +49,12 @@ class FanOut:
         turn, function = self._turn, self._step["target"]["function"]
         items = await self._values.at(self._step["each"])
         if not isinstance(items, list):
-            raise StepError(BROKEN, "the path of for_each leads to no list")
+            raise StepError(BROKEN, "the value at the for_each path is not a list")
         if is_new and turn.step_count + len(items) >= STEPS_MAX:
-            remedy = "give parts of the list to child workflows"
+            remedy = "split the list among child workflows"
             cause = (
-                f"a run can have {STEPS_MAX} calls and waits, and the list has {len(items)} items"
+                f"a run can have at most {STEPS_MAX} calls and waits, but the for_each list has "
+                f"{len(items)} items"
             )
             raise StepError(BROKEN, f"{cause}: {remedy}")
         for number, ended in await self._ends(fan):

@@ -44,7 +44,7 @@ class Reader:
     def advice(self, word: str, known: Collection[str]) -> str:
         """The end of a message about an unknown word: the nearest known one, and the others."""
         if not known:
-            return "there are none"
+            return "none are defined"
         self._guessing -= (len(word) + 1) * len(known)
         near = difflib.get_close_matches(word, known, 1) if self._guessing > 0 else []
         names = [name for name, _ in zip(known, range(_LISTED_MAX), strict=False)]
@@ -216,7 +216,7 @@ class Fields:
         if node is None:
             return
         if not isinstance(node.value, dict):
-            self.refuse(key, "a map by name")
+            self.refuse(key, "a map keyed by name")
             return
         self._limit(key, len(node.value), most)
         for name, (written, value) in node.value.items():

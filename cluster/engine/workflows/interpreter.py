@@ -51,7 +51,10 @@ class Interpreter:
         except LaterFormatError:
             return work.report(Next.RELEASE, amount=_LATER_MS)
         if loaded is None:
-            reason = b"the workflow has no text with the serial %d: start a new run" % task.version
+            reason = (
+                b"revision %d of the workflow definition was not found: start a new run"
+                % task.version
+            )
             return work.report(Next.FAIL, output=reason)
         state.stamp = loaded.stamp
         turn = Turn(loaded, state, task, _Cluster(work, self._chance), self._memory)
@@ -124,7 +127,9 @@ class _Cluster:
         body = RunGet(self.namespace, self._run, first)
         details: RunDetails = await self._gateway.ask(body, slot_of_id(self._run))
         if not details.steps:
-            raise LookupError("the run was removed, and its key has started another")
+            raise LookupError(
+                "the run was deleted, and a new run was started with the same idempotency key"
+            )
         return details.steps
 
     async def labels(self) -> tuple[bytes, ...]:

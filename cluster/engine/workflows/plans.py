@@ -103,7 +103,7 @@ class PlanCall:
         if fallback is not None:
             return Result(SUCCESS, fallback.encode())
         if last is None:
-            reason = f"the breakers of the plan {self._name!r} are open"
+            reason = f"the circuit breakers of the plan {self._name!r} are open"
             return Result(FAILURE, reason.encode(), is_error=True)
         return last._replace(outcome=FAILURE)
 

@@ -31,7 +31,9 @@ def read_target(fields: Fields, text: str, forms: str) -> Target:
         fields.refuse("run", f"{forms}, with a name of 1 to {WORKFLOW_NAME_BYTES_MAX} bytes")
     elif kind == "@actions":
         if name.startswith(("@workflow/", "@schedule/")) or name == "@deploy":
-            fields.refuse("run", f"{forms}, with a name that is not the engine's")
+            fields.refuse(
+                "run", f"{forms}, with a name that is not reserved for the engine's own functions"
+            )
         elif not 0 < len(name.encode()) <= NAME_BYTES_MAX:
             fields.refuse("run", f"{forms}, with a name of 1 to {NAME_BYTES_MAX} bytes")
     elif text:
@@ -90,7 +92,9 @@ def read_plan(reader: Reader, templates: Templates, name: str, node: Node) -> Pl
     for item in fields.items("executors", EXECUTORS_MAX):
         executor = _executor(reader, item)
         if executors.setdefault(executor["name"], executor) is not executor and executor["name"]:
-            reader.tell(item, f"the plan has an executor {quoted(executor['name'])}: rename one")
+            reader.tell(
+                item, f"the plan already has an executor {quoted(executor['name'])}: rename one"
+            )
     listed = fields.node("executors", needed=True)
     if listed is not None and listed.value == []:
         reader.tell(listed, "a plan needs at least one executor")

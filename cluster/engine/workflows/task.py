@@ -112,7 +112,7 @@ class Turn:
         number = self.step_count
         if number >= STEPS_MAX:
             remedy = "divide the work among child workflows"
-            raise StepError(BROKEN, f"a run can have {STEPS_MAX} calls and waits: {remedy}")
+            raise StepError(BROKEN, f"a run can have at most {STEPS_MAX} calls and waits: {remedy}")
         step_id = b"%b#%d%b" % (self.state.step.encode(), number, new.id)
         self.steps.append(NewStep(step_id, *new[1:]))
         self.nbytes += len(step_id) + len(new.name) + len(new.output) + 48
@@ -178,7 +178,9 @@ class Turn:
             written = marked(await self.labels(), _DEPTH_MARK) or b""
             depth = int(written) if written.isdigit() else 0
         if depth >= NESTING_MAX:
-            raise StepError(BROKEN, f"workflows can be nested {NESTING_MAX} deep: use a loop")
+            raise StepError(
+                BROKEN, f"workflows can be nested at most {NESTING_MAX} deep: use a loop"
+            )
         return b"%b%d" % (_DEPTH_MARK, depth + 1)
 
     def result_of(self, call: Step, number: int) -> Result:

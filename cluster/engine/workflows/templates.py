@@ -42,7 +42,7 @@ class Templates:
             keys.append(int(key[2]) if key[2] else key[key.lastindex or 0])
         found: Path | str
         if len(keys) == DEPTH_MAX and at < len(text):
-            found = f"it has more than {DEPTH_MAX} parts"
+            found = f"the path has more than {DEPTH_MAX} parts"
         elif not keys or at < len(text):
             found = "write it as $.input.items[0].name, and a key with dots or spaces as ['a b']"
         else:
@@ -55,18 +55,18 @@ class Templates:
     def _rooted(self, root: str, keys: list[str | int], *, has_item: bool) -> Path | str:
         """The path, or what is wrong with it."""
         if root in ("item", "index") and not has_item:
-            return f"$.{root} is known only in the input of a step with for_each"
+            return f"$.{root} is available only in the input of a step with for_each"
         if root == "index" and keys:
-            return "$.index is a number, and has no parts"
+            return "$.index is a number and has no fields"
         if root in ("input", "item", "index"):
             return [root, 0, *keys]
         if root == "flo":
             if len(keys) == 1 and keys[0] in _FLO:
                 return [_FLO[str(keys[0])], 0]
-            return "there are $.flo.run_id and $.flo.timestamp"
+            return "the only paths under $.flo are $.flo.run_id and $.flo.timestamp"
         if root != "steps":
             roots = (*_ROOTS, "item", "index") if has_item else _ROOTS
-            return f"it cannot begin with {quoted(root)}; {self._reader.advice(root, roots)}"
+            return f"a path cannot begin with {quoted(root)}; {self._reader.advice(root, roots)}"
         if keys[1:2] != ["output"] and keys[1:] != ["outcome"]:
             return "write $.steps.NAME.output, a part of that, or $.steps.NAME.outcome"
         name = str(keys[0])
@@ -121,7 +121,7 @@ class Templates:
 
 
 def _refuse(word: str) -> None:
-    raise ValueError(f"{word} is no number")
+    raise ValueError(f"{word} is not a valid JSON number")
 
 
 def _node_of(value: object, at: Node, room: int) -> Node:

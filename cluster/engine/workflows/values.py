@@ -40,7 +40,9 @@ def encoded(value: object) -> bytes:
     try:
         return _write(value).encode(errors="backslashreplace")
     except (ValueError, RecursionError):
-        raise StepError(BROKEN, "a value is nested too deep, or has too large a number") from None
+        raise StepError(
+            BROKEN, "a JSON value is nested too deeply, or contains a number that is too large"
+        ) from None
 
 
 def follow(value: Any, keys: list[Any]) -> Any:  # noqa: ANN401

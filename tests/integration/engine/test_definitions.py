@@ -185,7 +185,7 @@ async def test_mistakes_are_refused_and_change_nothing(client):
         await client.workflow.create("b", "kind: Workflow\nname: a\nversion: 1\nstart: {sleep: 0}")
     with pytest.raises(NotFoundError):
         await client.workflow.disable("w")
-    assert b"no deployment" in await client.call("@deploy", b"\xc1")
+    assert b"not a workflow deployment" in await client.call("@deploy", b"\xc1")
     assert not (await client.workflow.definitions()).definitions
 
 

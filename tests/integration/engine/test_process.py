@@ -92,7 +92,7 @@ async def test_a_run_that_takes_all_memory_or_blocks_the_engine_ends(doomed, tmp
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("cluster.engine.host.supervisor.KILL_AFTER_S", 1.0)
         await until(lambda: doomed.core.engine.state.failures)
-    assert doomed.core.engine.state.ending == "was killed, as it had not answered for 1 s"
+    assert doomed.core.engine.state.ending == "was killed after not responding for 1 s"
     await doomed.end_leases(guilty)
     assert (await doomed.runs.ended(guilty)).summary.state == RunState.TIMED_OUT
     other = await doomed.runs.ended(await doomed.start(b"", 0, attempts=1))

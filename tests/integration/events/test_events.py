@@ -276,7 +276,7 @@ async def test_a_transaction_starts_behind_the_events_so_far(node, client, app):
     await node.clock.advance(0)
     assert (await client.runs._gateway.ask(*_whole(client, run_id))).labels
     await client.emit("stop")
-    assert "has cancelled it" in await error_of(client.runs.get(run_id))
+    assert "cancelled by the event" in await error_of(client.runs.get(run_id))
 
 
 async def test_events_go_on_after_bad_records_and_a_deleted_stream(node, client, app, caplog):
@@ -285,7 +285,7 @@ async def test_events_go_on_after_bad_records_and_a_deleted_stream(node, client,
     bad = (b"", b"\xff", b"[]", b"[" * 100_000, b'{"id": "e", "name": "say", "time_ms": NaN}')
     await client.stream.append_batch("@events", bad)
     assert await result_of(client, (await client.emit("say", "a")).runs["echo"]) == "a"
-    assert caplog.text.count("is no event, and is skipped") >= len(bad)
+    assert caplog.text.count("which is not a valid event") >= len(bad)
     await client.stream.delete("@events", force=True)
     assert await result_of(client, (await client.emit("say", "b")).runs["echo"]) == "b"
     await node.clock.advance("2m")

@@ -32,7 +32,7 @@ async def test_a_redirect_is_not_followed_and_no_proxy_or_cookie_is_used(post, p
     with proxy.socket:
         async with port.serving(answering(handle)) as url:
             for _ in range(2):
-                with pytest.raises(CallError, match=r"307 and leads to '/other': .* final URL"):
+                with pytest.raises(CallError, match=r"307 and redirects to '/other': .* final URL"):
                     await post(url)
     assert seen == [("/", None)] * 2
 

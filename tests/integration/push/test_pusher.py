@@ -42,7 +42,7 @@ async def test_a_dead_endpoint_is_a_failed_attempt_with_a_pause(node, client, po
 async def test_another_server_at_the_url_is_a_failed_attempt(client, port):
     await client.new_endpoint(app_of("job", attempts=1), url=port.url, unsigned=True).announce()
     async with port.serving(JSONResponse({"status": "ok"})):
-        assert "is no endpoint of an App" in await error_of(await client.start("job"))
+        assert "is not an endpoint of a Flo App" in await error_of(await client.start("job"))
 
 
 async def test_calls_are_bounded_and_endpoints_that_hang_hold_up_no_other(

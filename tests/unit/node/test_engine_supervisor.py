@@ -92,7 +92,7 @@ def test_a_silent_engine_is_down_and_later_killed_but_not_for_a_stall_of_its_nod
     assert watch.run(1) == EngineState("up")
     watch.lives[0].beats = False
     assert watch.run(29) == EngineState("down")
-    assert watch.run(2) == EngineState("up", 1, 1, "was killed, as it had not answered for 30 s")
+    assert watch.run(2) == EngineState("up", 1, 1, "was killed after not responding for 30 s")
 
 
 def test_a_child_gets_the_files_and_the_path_of_its_node_and_no_secret():

@@ -126,7 +126,7 @@ def test_a_node_without_a_majority_names_no_master():
     send = Connection()
     send.sees(view(1, down=[2, 3]))
     for line in (ASK, "SENTINEL MASTER mymaster"):
-        assert send(line).startswith("MASTERDOWN This node reaches no majority")
+        assert send(line).startswith("MASTERDOWN This node cannot reach a majority")
     assert send("SENTINEL CKQUORUM mymaster").startswith("NOQUORUM 1 usable")
     for line in ("SENTINEL MASTERS", "SENTINEL SLAVES mymaster"):
         assert {"s_down" in each for each in send.described(line, "flags")} == {True}

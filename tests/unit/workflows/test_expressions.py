@@ -74,7 +74,7 @@ DOUBLING = "['aa']" + ".map(x, x + x)" * 25 + " == []"
         ("matches()", "one pattern in quotes"),
         (r"data.a.matches(r'\pL{1000}')", "too much work"),
         ("timestamp(data.a).getHours(data.zone) == 1", "time zone in quotes"),
-        ("Thing{a: 1} == 1", "no type 'Thing'"),
+        ("Thing{a: 1} == 1", "unknown type 'Thing'"),
         pytest.param(DOUBLING, "too much work", id="doubling"),
     ],
 )

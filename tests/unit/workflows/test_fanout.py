@@ -59,7 +59,9 @@ def test_an_item_whose_mapping_fails_starts_nothing():
     assert (run.next, run.starts) == (Next.FAIL, {})
 
 
-@pytest.mark.parametrize(("items", "words"), [("abc", b"no list"), ([0] * 10_000, b"10000 items")])
+@pytest.mark.parametrize(
+    ("items", "words"), [("abc", b"not a list"), ([0] * 10_000, b"10000 items")]
+)
 def test_a_list_is_checked_first(items, words):
     run = fanned(items)
     assert (run.next, run.starts, words in run.output) == (Next.FAIL, {}, True)

@@ -87,7 +87,7 @@ def test_a_plan_with_open_breakers_fails_at_once():
     breaker = {"breaker": {"failure_threshold": 1}}
     workflow = planned(breaker, breaker)
     workflow.start().fail().fail()
-    assert workflow.start().output.endswith(b"the breakers of the plan 'p' are open")
+    assert workflow.start().output.endswith(b"the circuit breakers of the plan 'p' are open")
 
 
 def test_calls_over_a_rate_go_elsewhere_or_wait():

@@ -36,18 +36,18 @@ async def get(call: Call, given: str) -> Environment:
     found = (await call.site.part(Registry).read()).environments.get(name)
     if found or call.visit.home or await contents.held(call.site.gateway_of(name.encode())):
         return found or Environment(name)
-    raise not_found(f"the environment {name!r} has no record and no data")
+    raise not_found(f"environment {name!r} not found: it has no record and no data")
 
 
 async def create(call: Call, body: Message) -> Environment:
     given = field(body, "name", "")
     name = environment_of(given)
     if name != given:
-        raise invalid(f"the name {given!r} would be taken for an id: leave 'env_' out")
+        raise invalid(f"invalid environment name {given!r}: the prefix 'env_' is reserved for ids")
 
     def decide(records: Records) -> Environment:
         if name in records.environments:
-            raise ApiError("already_exists", f"the environment {name!r} exists")
+            raise ApiError("already_exists", f"the environment {name!r} already exists")
         return _amended(Environment(name), body, records)
 
     with auditing(call, "environment_create", name.encode(), ""):
@@ -58,8 +58,8 @@ async def update(call: Call, given: str, body: Message) -> Environment:
     name = (await get(call, given)).name
     if field(body, "name", name) != name:
         raise invalid(
-            f"the environment {name!r} is the namespace of that name, and cannot be renamed:"
-            " create another"
+            f"the environment {name!r} cannot be renamed, because its name is also its namespace: "
+            "create a new environment"
         )
     with auditing(call, "environment_update", name.encode(), ""):
         return await call.site.part(Registry).change(
@@ -79,9 +79,9 @@ async def delete(call: Call, given: str, *, keeps_data: bool = False) -> list[st
     if left and not keeps_data:
         raise ApiError(
             "failed_precondition",
-            f"the environment {name!r} still has {'; '.join(left)}. Flo does not delete these with"
-            f" it: delete them first, or keep them with DELETE /api/v1/environments/env_{name}"
-            "?keep_data=true",
+            f"the environment {name!r} still has {'; '.join(left)}. Deleting an environment does "
+            "not delete its data: delete the data first, or keep it with DELETE "
+            f"/api/v1/environments/env_{name}?keep_data=true",
         )
     with auditing(call, "environment_delete", name.encode(), ""):
         await call.site.part(Registry).change(lambda _: environment, deletes=True)
@@ -92,14 +92,19 @@ async def rotate_key(call: Call, name: str) -> str:
     """Makes or rotates the key that is named as the environment's id."""
     key_name = f"env_{name}"
     if len(key_name) > KEY_NAME_BYTES_MAX:
-        raise invalid(f"{key_name!r} is too long for the name of a key: use /api/v1/apikeys")
+        raise invalid(
+            f"{key_name!r} is too long for an API key name: create the key through /api/v1/apikeys"
+        )
     entry = await orders.find(call, key_name)
     if entry is None:
         # It must not close a cluster: it could not manage that afterwards.
         order = KeyOrder("create", key_name, right=WRITE, namespace=name, keeps_open=True)
         return (await orders.issue(call, order))[0]
     if entry.namespace != name:
-        message = f"the key {key_name!r} is not one of this environment: remove it first"
+        message = (
+            f"the API key {key_name!r} exists but does not belong to this environment: remove it "
+            "first"
+        )
         raise ApiError("failed_precondition", message)
     return (await orders.rotate(call, entry))[0]
 

@@ -26,7 +26,7 @@ def fields_of(call: Call) -> Message:
         if body.get(snake) is None and value is not None:
             body[snake] = value
         elif value not in (None, body.get(snake)):
-            raise invalid(f"{camel} and {snake} differ: give one of them")
+            raise invalid(f"{camel} and {snake} have different values: set only one of them")
     return body
 
 
@@ -34,7 +34,9 @@ def text_of(body: Message, name: str, most: int) -> str | None:
     """None if the field is absent. Raises ApiError."""
     text = field(body, name, "")
     if len(text) > most or _CONTROL.search(text):
-        raise invalid(f"{name} must be text of at most {most} characters, without control codes")
+        raise invalid(
+            f"{name} must be text of at most {most} characters, without control characters"
+        )
     return None if body.get(name) is None else text
 
 
@@ -42,5 +44,7 @@ def environment_of(given: str) -> str:
     """The name of the environment with this id or name. Raises ApiError."""
     name = checked_environment(given.removeprefix("env_"))
     if name.encode() == ENGINE:
-        raise invalid(f"the namespace {name!r} is the engine's: name one of your own")
+        raise invalid(
+            f"the namespace {name!r} is reserved for the engine's own data: use another name"
+        )
     return name

@@ -15,7 +15,9 @@ _UNKNOWN = "deadline_exceeded"
 def checked_name(name: str) -> str:
     """Raises ApiError, which never repeats a key."""
     if looks_like_key(name):
-        raise invalid("give the name of the key, which is also its id, not the key")
+        raise invalid(
+            "expected the API key's name, which is also its id, but got the secret key itself"
+        )
     if (problem := name_problem(name)) is not None:
         raise invalid(problem)
     return name
@@ -39,7 +41,7 @@ async def find(call: Call, name: str) -> KeyEntry | None:
 async def get(call: Call, name: str) -> KeyEntry:
     found = await find(call, checked_name(name))
     if found is None:
-        raise not_found(f"there is no key {name!r}: see `flo key list`")
+        raise not_found(f"API key {name!r} not found: see `flo key list`")
     return found
 
 

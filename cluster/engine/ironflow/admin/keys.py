@@ -48,7 +48,10 @@ def _reach(report: KeyReport) -> Message:
 def _right_of(roles: list[object]) -> int:
     rights = [ROLES.get(f"role_{str(each).removeprefix('role_')}", 0) for each in roles]
     if 0 in rights:
-        raise invalid(f"role_ids has {roles[rights.index(0)]!r:.40}: give {' or '.join(ROLES)}")
+        raise invalid(
+            f"unknown role {roles[rights.index(0)]!r:.40} in role_ids: expected "
+            f"{' or '.join(ROLES)}"
+        )
     return max(rights, default=WRITE)
 
 
@@ -57,11 +60,13 @@ def _order_of(body: Message) -> KeyOrder:
         body = {"env_id" if name == "envId" else name: value for name, value in body.items()}
     # A misspelt field would make a key that reaches further, or lasts longer, than was meant.
     if unknown := body.keys() - _FIELDS:
-        raise invalid(f"a key has no field {min(unknown)!r:.40}: it has {', '.join(_FIELDS[:5])}")
+        raise invalid(
+            f"unknown API key field {min(unknown)!r:.40}: valid fields are {', '.join(_FIELDS[:5])}"
+        )
     if field(body, "platform", False):
-        raise enterprise_only("a key of the platform", catalog.ONE_RIGHT)
+        raise enterprise_only("a platform API key", catalog.ONE_RIGHT)
     if field(body, "tool_scopes", []):
-        raise ApiError("unimplemented", "Flo has no agent tools: leave tool_scopes out")
+        raise ApiError("unimplemented", "Flo does not support agent tools: omit tool_scopes")
     expires_in = field(body, "expires_in", "")
     return KeyOrder(
         "create",
@@ -83,7 +88,7 @@ async def _create(call: Call) -> Reply:
 
 async def _list(call: Call) -> Reply:
     if call.query.get("platform", "").lower() == "true":
-        raise enterprise_only("a key of the platform", catalog.ONE_RIGHT)
+        raise enterprise_only("a platform API key", catalog.ONE_RIGHT)
     return Reply([_shown(each) for each in await orders.every_key(call)])
 
 
@@ -94,7 +99,7 @@ async def _get(call: Call) -> Reply:
 async def _rotate(call: Call) -> Reply:
     # A push always has fields: so nobody borrows a node's own address for a rotation.
     if fields_of(call):
-        raise invalid("a rotation takes no fields: create another key for other settings")
+        raise invalid("key rotation accepts no fields: to change settings, create a new API key")
     entry = await orders.get(call, call.path["id"])
     return Reply(_issued(*await orders.rotate(call, entry), entry))
 

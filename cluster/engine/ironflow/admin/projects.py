@@ -32,7 +32,9 @@ _ORGANIZATION = "org_default"
 def project_in(records: Records, project: str) -> Project:
     """Raises ApiError."""
     if project not in records.projects:
-        raise not_found(f"there is no project {project!r:.80}: give an id of /api/v1/projects")
+        raise not_found(
+            f"there is no project {project!r:.80}: use an id listed by /api/v1/projects"
+        )
     return records.projects[project]
 
 
@@ -53,7 +55,9 @@ def _amended(project: Project, body: Message, records: Records) -> Project:
     if not name.strip():
         raise invalid("a project needs a name")
     if any(each.name == name and each.id != project.id for each in records.projects.values()):
-        raise ApiError("already_exists", f"the project {name!r} exists: take another name")
+        raise ApiError(
+            "already_exists", f"the project {name!r} already exists: choose another name"
+        )
     description = text_of(body, "description", DESCRIPTION_MAX)
     description = project.description if description is None else description
     return project._replace(name=name, description=description)

@@ -119,7 +119,5 @@ def _check_room(records: Records, record: Project | Environment) -> None:
     else:
         kind, names = "environments", {*records.environments, record.name}
     if len(names) > RECORDS_MAX:
-        message = (
-            f"the cluster has records of {RECORDS_MAX} {kind}, which is the limit: delete some"
-        )
+        message = f"the cluster has reached its limit of {RECORDS_MAX} {kind}: delete some first"
         raise ApiError("failed_precondition", message)

@@ -96,7 +96,9 @@ def _cursor(query: Mapping[str, str], name: str) -> StreamId | None:
     if not (text := query.get(name)):
         return None
     if not _is_cursor(text):
-        raise invalid(f"{name} of {text!r:.80}: give the next_cursor or prev_cursor of a page")
+        raise invalid(
+            f"invalid {name} {text!r:.80}: expected the next_cursor or prev_cursor of a page"
+        )
     return id_at(text.encode())
 
 
@@ -133,7 +135,7 @@ async def list_events(call: Call) -> Reply:
     limit = within("limit", number_in(call.query, "limit", 0), 0, LIMIT_MAX) or _LIMIT
     older, newer = _cursor(call.query, "cursor"), _cursor(call.query, "before")
     if older is not None and newer is not None:
-        raise invalid("cursor and before lead in opposite directions: give one of them")
+        raise invalid("'cursor' pages forward and 'before' pages backward: set only one of them")
     info = await search.log.info()
     after, last = search.bounds(info.first, info.last)
     if newer is None:
@@ -176,7 +178,7 @@ async def get_event(call: Call) -> Reply:
     record = await find_event(search.log, event_id)
     if record is None or (found := search.look_at(record)) is None:
         raise not_found(
-            f"event not found: the environment {call.gateway.namespace.decode()!r} has no event"
-            f" {event_id!r:.80}. Check the id, and how long the environment keeps its events"
+            f"event not found: the environment {call.gateway.namespace.decode()!r} has no event "
+            f"{event_id!r:.80}. Check the id and the environment's event retention"
         )
     return Reply(_described(record, *found))

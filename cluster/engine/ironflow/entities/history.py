@@ -57,7 +57,7 @@ class _Page:
             body = RunGet(gateway.namespace, start.run, 0)
             details: RunDetails = await gateway.ask(body, slot_of_id(start.run))
             run = details.summary
-            assert run is not None, "only a read with `seen` lacks it"
+            assert run is not None, "the run summary is missing from an unconditional read"
             found = await gateway.steps(start.run, details.steps, run.step_count)
         except NotFoundError:
             is_coming = not start.when and gateway.now_ms() - event.time_ms < _ARRIVAL_MS
@@ -94,7 +94,7 @@ async def get_history(call: Call, request: Message) -> Message:
     async with aclosing(entities.records(entity, span_of(info, request, None))) as records:
         async for record in records:
             event, data = decode_event(record)
-            assert event.entity is not None, "it is the record of an entity"
+            assert event.entity is not None, "expected an entity event record"
             if len(page.entries) == limit or page.size >= PAGE_BYTES:
                 cursor = event.entity.version
                 break

@@ -35,7 +35,7 @@ def span_of(info: EntityInfo | None, request: Message, limit: int | None) -> ran
     """The versions that a request's `from_version` and `direction` ask for."""
     direction = request.get("direction") or "forward"
     if direction not in ("forward", "backward"):
-        raise invalid(f'direction of {direction!r:.80}: give "forward" or "backward"')
+        raise invalid(f'invalid direction {direction!r:.80}: expected "forward" or "backward"')
     start = within("from_version", request.get("from_version", 0), 0, VERSION_MAX)
     if info is None:
         return range(0)
@@ -53,9 +53,9 @@ async def _all(entity: Entity, versions: range) -> AsyncGenerator[tuple[Event, o
     """Refuses what one reply cannot hold, since a part would pass for the whole."""
     too_much = ApiError(
         "out_of_range",
-        f"the {len(versions)} events of {entity.id!r} exceed a reply's {EVENTS_MAX} events,"
-        f" {VALUES_MAX} values or {REPLY_BYTES_MAX >> 20} MiB: read them in parts, with limit and"
-        " from_version",
+        f"the {len(versions)} events of {entity.id!r} exceed the response limit of {EVENTS_MAX} "
+        f"events, {VALUES_MAX} values or {REPLY_BYTES_MAX >> 20} MiB: read them in parts, with "
+        "limit and from_version",
     )
     if len(versions) > EVENTS_MAX:
         raise too_much
@@ -71,7 +71,7 @@ async def _all(entity: Entity, versions: range) -> AsyncGenerator[tuple[Event, o
 
 
 def _stream_event(environment: str, event: Event, data: object) -> Message:
-    assert event.entity is not None, "it is the record of an entity"
+    assert event.entity is not None, "expected an entity event record"
     return {
         "id": event.id,
         "name": event.name,

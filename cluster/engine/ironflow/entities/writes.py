@@ -70,7 +70,7 @@ async def append_event(call: Call, request: Message) -> Message:
     except ConflictError as conflict:
         if expected:
             raise
-        advice = "or give expected_version -1 to append at any version"
+        advice = "or pass expected_version -1 to append at any version"
         raise ApiError("aborted", f"{conflict}, {advice}") from None
     return {
         "entity_version": appended.version,

@@ -47,7 +47,7 @@ def _cursor_in(text: str) -> _Cursor:
     if not text:
         return _Cursor()
     if (found := _CURSOR.fullmatch(text)) is None:
-        raise invalid("this is no cursor: pass the next_cursor of the page before, unchanged")
+        raise invalid("invalid cursor: pass the previous page's next_cursor unchanged")
     return _Cursor(int(found[1]), found[2], found[3], found[4])
 
 
@@ -102,8 +102,8 @@ async def listing(call: Call) -> Reply:
     if query.get("action") or query.get("api_key_id"):
         raise ApiError(
             "unimplemented",
-            "action and api_key_id select the audit of API keys, which this call does not have:"
-            " `flo audit` prints it",
+            "the filters action and api_key_id are not supported: use `flo audit` for the audit "
+            "log of API keys",
         )
     kind, since, until = [query.get(name, "") for name in ("event_type", "from", "to")]
     if run_id := query.get("run_id"):

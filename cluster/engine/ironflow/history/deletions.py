@@ -29,10 +29,12 @@ async def delete_many(call: Call, request: Message) -> Message:
     gateway, function = call.gateway, request.get("function_id", "")
     status, until_ms = request.get("status"), request.get("until")
     if not function and status is None and until_ms is None:
-        raise invalid("this would delete every ended run: give function_id, status or until")
+        raise invalid(
+            "refusing to delete all finished runs: filter by function_id, status or until"
+        )
     states = [state for state, name in runs.ENDS.items() if status in (None, name)]
     if not states:
-        raise invalid(f"status of {status!r}: give completed, failed or cancelled")
+        raise invalid(f"invalid status {status!r}: expected completed, failed or cancelled")
     before_ms, deleted = U64_MAX if until_ms is None else until_ms, 0
     async with aclosing(_pages(gateway, function, states)) as pages:
         async for page in pages:

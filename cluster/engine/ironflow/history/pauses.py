@@ -27,7 +27,7 @@ def _check_paused(run: RunSummary) -> None:
     if status == "paused":
         return
     if run.paused:
-        remedy = "it pauses when its worker next reports a step. Ask again in a moment"
+        remedy = "the run will pause when its worker next reports a step. Retry in a moment"
     elif run.state in runs.ENDS:
         remedy = "use GetRunSteps and PatchStep for a run that has ended"
     else:
@@ -68,7 +68,7 @@ def _paused_step(history: History, tries: list[int]) -> Message:
 async def inject(call: Call, request: Message) -> Message:
     run_id = request.get("run_id", "")
     if not request.get("new_output"):
-        raise invalid("new_output is empty: give the step's output as JSON, null for none")
+        raise invalid("new_output is empty: pass the step's output as JSON, or null for no output")
     output = dump(load(request["new_output"], "new_output"))
     details = await runs.read(call.gateway, run_id, with_steps=True)
     _check_paused(runs.summary_of(details))

@@ -183,14 +183,17 @@ class Api:
         if objection is not None:
             raise ApiError("permission_denied", objection)
         if self._counts.under_way > CALLS_MAX:
-            message = f"{CALLS_MAX} calls are in flight: try again later, or at another node"
+            message = (
+                f"the limit of {CALLS_MAX} concurrent calls is reached: try again later or at "
+                "another node"
+            )
             raise ApiError("unavailable", message)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         self.tasks.discard(task)
         self.finishing.discard(task)
         if not task.cancelled() and (error := task.exception()):
-            _logger.error("work of Ironflow's API has failed", exc_info=error)
+            _logger.error("a background task of the Ironflow API failed", exc_info=error)
 
 
 def _raw(header: str | None) -> bytes | None:

@@ -14,7 +14,9 @@ from flo.wire.messages.access import ADMIN, READ
 
 _KEY_HEADER = "x-ironflow-api-key"
 _NAME_MAX = 512
-_WITHDRAWN = Denial("unauthenticated", "the call has no valid API key any more: see `flo key list`")
+_WITHDRAWN = Denial(
+    "unauthenticated", "the call's API key is missing or no longer valid: see `flo key list`"
+)
 
 
 class Admission:
@@ -60,7 +62,9 @@ class Admission:
             return
         denial = self.visit.refuse(*self._need)
         if denial is not None and denial.code == "unavailable" and self._need[0] > READ:
-            denial = Denial("deadline_exceeded", f"{denial.message}; it may have taken effect")
+            denial = Denial(
+                "deadline_exceeded", f"{denial.message}; the call may have taken effect"
+            )
         if denial is not None:
             self._end(denial)
 

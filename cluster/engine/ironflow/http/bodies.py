@@ -72,8 +72,8 @@ class Body:
         try:
             plain = inflater.decompress(data, self.most + 1)
         except zlib.error as error:
-            raise invalid(f"the body is no gzip: {error}") from None
-        self.hold(len(plain), "the inflated body")
+            raise invalid(f"the request body is not valid gzip: {error}") from None
+        self.hold(len(plain), "the decompressed body")
         if not inflater.eof or inflater.unused_data:
             raise invalid("the body is not exactly one gzip stream")
         return plain

@@ -49,7 +49,7 @@ def codec_of(method: str, headers: Mapping[str, str], accepted: tuple[str, str])
     """Raises ApiError."""
     given = content_type_of(headers)
     if given not in accepted:
-        message = f"{method} takes the content type {' or '.join(accepted)}, not {given!r:.80}"
+        message = f"{method} requires the content type {' or '.join(accepted)}, not {given!r:.80}"
         raise ApiError("invalid_argument", message, status=415)
     return Codec(method, given, dialects.of_reader(headers))
 
@@ -60,7 +60,9 @@ def timeout_s(headers: Mapping[str, str]) -> float | None:
     if text is None:
         return None
     if not (text.isdecimal() and len(text) <= 10):
-        raise invalid(f"connect-timeout-ms of {text!r:.40}: give a number of up to 10 digits")
+        raise invalid(
+            f"invalid connect-timeout-ms {text!r:.40}: expected a number of up to 10 digits"
+        )
     return int(text) / 1000
 
 
@@ -71,7 +73,9 @@ def unframed(data: bytes, headers: Mapping[str, str], body: Body) -> bytes:
         raise invalid("the body must be one frame: a flag, a length of 4 bytes, and the message")
     encoding = headers.get("connect-content-encoding", "")
     if data[0] and encoding in ("", "identity"):
-        raise invalid("the frame is compressed: say how in connect-content-encoding")
+        raise invalid(
+            "the frame is compressed, but the connect-content-encoding header names no compression"
+        )
     return body.inflated(data[_HEAD_BYTES:], encoding if data[0] else "")
 
 
@@ -89,7 +93,10 @@ async def messages(
         has_more = part.get("more_body", False)
         while len(data) >= _HEAD_BYTES:
             if data[0] not in (0, _COMPRESSED):
-                raise invalid(f"a frame has the flag {data[0]}: give 0, or 1 if it is compressed")
+                raise invalid(
+                    f"a frame has the invalid flag {data[0]}: expected 0 (uncompressed) or 1 "
+                    "(compressed)"
+                )
             length = int.from_bytes(data[1:_HEAD_BYTES])
             if length > body.most:
                 raise too_large(f"a message is too long: at most {body.most} bytes")
@@ -102,7 +109,7 @@ async def messages(
             yield message
             body.release()
     if data:
-        raise invalid(f"the request ends {len(data)} bytes into a frame")
+        raise invalid(f"the request is truncated: it ends {len(data)} bytes into a frame")
 
 
 def frame(message: bytes, flag: int = 0) -> bytes:

@@ -164,7 +164,10 @@ class HttpConnection(HttpToolsProtocol):
         if hosts > 1:
             raise invalid("the request has several Host headers: send one")
         if self.parser.get_method() == b"CONNECT":
-            raise invalid("this port is no proxy: send the request itself, not CONNECT")
+            raise invalid(
+                "CONNECT is not supported, because this port is not a proxy: send the request "
+                "directly"
+            )
 
     def on_message_begin(self) -> None:
         super().on_message_begin()
@@ -262,17 +265,17 @@ class WebSocketConnection(WebSocketsSansIOProtocol):
 
 
 def too_slow(part: str, seconds: int) -> ApiError:
-    message = f"the {part} of the request took more than {seconds} s"
+    message = f"timed out after {seconds} s while reading the {part} of the HTTP request"
     return ApiError("deadline_exceeded", message, status=408)
 
 
 def long_head() -> ApiError:
-    message = f"the head of the request is too long: at most {HEAD_BYTES_MAX} bytes"
+    message = f"the request headers are too long: at most {HEAD_BYTES_MAX} bytes"
     return ApiError("invalid_argument", message, status=431)
 
 
 def _malformed(error: HttpParserError) -> ApiError:
-    return invalid(f"the request is no HTTP/1.1: check the port, and its framing ({error})")
+    return invalid(f"invalid HTTP/1.1 request: check the port and the request's framing ({error})")
 
 
 def _last_answer(error: ApiError) -> bytes:

@@ -153,8 +153,8 @@ class Exchange:
 
         if not self._is_http_2:
             message = (
-                f"{route.method} streams both ways, which needs HTTP/2: turn it on in the client"
-                " and in each proxy, or use a polling worker"
+                f"{route.method} uses bidirectional streaming, which needs HTTP/2: enable it in "
+                "the client and in each proxy, or use a polling worker"
             )
             await self.refuse_method(ApiError("unimplemented", message, status=505))
             return
@@ -280,7 +280,7 @@ class Exchange:
         except TimeoutError:
             if not limit.expired():
                 raise
-        message = f"the call's {seconds:g} s are over; it may have taken effect"
+        message = f"the call timed out after {seconds:g} s; it may have taken effect"
         raise ApiError("deadline_exceeded", message)
 
 

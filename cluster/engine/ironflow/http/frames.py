@@ -42,7 +42,7 @@ class FrameCounter:
         self._controls = 0
         self._head_looks = self._head_looks + 1 if self._head_bytes else 0
         if self._head_looks > HEAD_S:
-            raise ExcessError(f"the head of a request took more than {HEAD_S} s")
+            raise ExcessError(f"the request headers did not arrive within {HEAD_S} s")
 
     def _note(self, kind: int, flags: int, length: int) -> None:
         if kind != _CONTINUATION:
@@ -52,11 +52,15 @@ class FrameCounter:
             self._is_last_of_head = bool(flags & _END_HEADERS)
             # Up to twice the limit a request gets its own answer, and the connection stays.
             if self._head_bytes > 2 * HEAD_BYTES_MAX:
-                raise ExcessError(f"a head is too long: at most {HEAD_BYTES_MAX} bytes")
+                raise ExcessError(
+                    f"the request headers are too long: at most {HEAD_BYTES_MAX} bytes"
+                )
         elif kind != _WINDOW_UPDATE and not (kind == _DATA and (length or flags & _END_STREAM)):
             self._controls += 1
             if self._controls > CONTROL_FRAMES_MAX:
-                raise ExcessError(f"at most {CONTROL_FRAMES_MAX} control frames a second")
+                raise ExcessError(
+                    f"too many HTTP/2 control frames: at most {CONTROL_FRAMES_MAX} per second"
+                )
 
 
 def go_away(last_stream: int) -> bytes:

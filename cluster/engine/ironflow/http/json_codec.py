@@ -29,8 +29,8 @@ _EXPECTED = {
     "f64": "a number",
     "time": "a time",
     "span": 'seconds such as "1.5s"',
-    "mask": "names with commas between",
-    "map": "an object of texts",
+    "mask": "a comma-separated list of names",
+    "map": "an object with string values",
     "json": "JSON as text or in base64",
 }
 
@@ -127,7 +127,7 @@ def _value(field: Field, given: object) -> object:
     kind = field.kind
     if kind == "str" and isinstance(given, str):
         if not given.isascii() and given.encode(errors="replace").decode() != given:
-            raise _wrong(field, "text without half a surrogate pair", given)
+            raise _wrong(field, "a string without unpaired surrogates", given)
         return given
     if kind in ("payload", "value") or (kind == "bool" and isinstance(given, bool)):
         return given

@@ -43,9 +43,19 @@ class Counts:
         seconds = {f'{{call="{call}"}}': total for call, total in self._seconds.items()}
         lines = []
         for name, kind, meaning, samples in (
-            ("calls_total", "counter", "Calls that have ended.", answers),
-            ("call_seconds_total", "counter", "The time that they took.", seconds),
-            ("calls_under_way", "gauge", "Calls, polls and watches now.", {"": self.under_way}),
+            ("calls_total", "counter", "Completed Ironflow API calls.", answers),
+            (
+                "call_seconds_total",
+                "counter",
+                "Total duration of completed Ironflow API calls, in seconds.",
+                seconds,
+            ),
+            (
+                "calls_under_way",
+                "gauge",
+                "Ironflow API calls, polls and watches in progress.",
+                {"": self.under_way},
+            ),
         ):
             lines += [f"# HELP flo_ironflow_{name} {meaning}", f"# TYPE flo_ironflow_{name} {kind}"]
             lines += [
@@ -79,7 +89,7 @@ async def _issue(call: Call, partition: int) -> str:
     except FloError as error:
         return f"partition {partition}: {error}"
     except TimeoutError:
-        return f"partition {partition} has not answered within {READY_S:g} s"
+        return f"partition {partition} did not respond within {READY_S:g} s"
     return ""
 
 

@@ -62,10 +62,11 @@ def decode(shape: str, body: bytes) -> Message:
         return _Reader().message(shape, _classes()[shape].FromString(body))
     except DecodeError:
         raise invalid(
-            "the body is no protobuf message of this method, or nests more than 30 levels deep"
+            "the body is not a valid protobuf message for this method, or nests more than 30 "
+            "levels deep"
         ) from None
     except UnicodeDecodeError:
-        raise invalid("the message has text that is no UTF-8") from None
+        raise invalid("the protobuf message contains a string that is not valid UTF-8") from None
 
 
 def encode(shape: str, message: Message) -> bytes:
@@ -138,7 +139,7 @@ class _Reader:
                 if number == given:
                     return name
             if given:
-                raise invalid(f"{field.name} of {given}: give a value of {kind}")
+                raise invalid(f"invalid {field.name} {given}: expected a value of {kind}")
             return None
         if kind in _SCALARS:
             return _finite(given) if kind == "f64" else given
@@ -186,7 +187,7 @@ class _Reader:
 
 def _finite(number: float) -> float:
     if not isfinite(number):
-        raise invalid(f"{number} is no finite number, which JSON needs")
+        raise invalid(f"{number} is not a finite number, so JSON cannot represent it")
     return number
 
 

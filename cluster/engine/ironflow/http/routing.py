@@ -29,7 +29,9 @@ class Target(NamedTuple):
         what = f"{self.name.removeprefix(f'{ANY} ')} ({self.area.name})"
         if self.area.instead:
             return enterprise_only(what, self.area.instead)
-        message = f"Flo does not serve {what}: docs/compatibility/ironflow.md lists what it does"
+        message = (
+            f"Flo does not support {what}: see docs/compatibility/ironflow.md for the supported API"
+        )
         return ApiError("unimplemented", message)
 
 
@@ -62,11 +64,13 @@ class Router:
                     return target, {name: _decoded(t) for name, t in found.groupdict().items()}
                 verbs.append(its_verb)
         if not verbs:
-            raise not_found(f"Ironflow's API has no {path!r:.200}: check the path and the port")
+            raise not_found(f"unknown Ironflow API path {path!r:.200}: check the path and the port")
         takes = " or ".join(dict.fromkeys(verbs))
         status = 426 if takes == WEBSOCKET else 405
         raise ApiError(
-            "invalid_argument", f"{path!r:.200} takes {takes}, not {verb}", status=status
+            "invalid_argument",
+            f"method {verb} is not allowed for {path!r:.200}: use {takes}",
+            status=status,
         )
 
 
@@ -75,7 +79,7 @@ def query_of(text: bytes) -> dict[str, str]:
     try:
         return dict(parse_qsl(text.decode(), keep_blank_values=True, errors="strict"))
     except UnicodeDecodeError:
-        raise invalid("the query is no UTF-8: percent-encode it as that") from None
+        raise invalid("the query string is not valid percent-encoded UTF-8") from None
 
 
 def namespace_of(
@@ -86,7 +90,10 @@ def namespace_of(
     given = [*map(headers.get, _ENVIRONMENT_HEADERS), query.get("env")]
     name, *others = {each.removeprefix("env_") for each in given if each} or (unnamed,)
     if others:
-        raise invalid(f"the request names the environments {name!r:.80} and {others[0]!r:.80}")
+        raise invalid(
+            f"the request specifies two environments, {name!r:.80} and {others[0]!r:.80}: specify "
+            "only one"
+        )
     return checked_environment(name).encode()
 
 
@@ -98,8 +105,8 @@ def checked_environment(name: str) -> str:
     """Raises ApiError."""
     if not is_environment(name):
         raise invalid(
-            f"the environment {name!r:.80}: give 1 to {NAMESPACE_BYTES_MAX} letters, digits, '_',"
-            " '.' and '-' that begin with a letter or digit"
+            f"invalid environment {name!r:.80}: use 1 to {NAMESPACE_BYTES_MAX} letters, digits, "
+            "'_', '.' or '-', starting with a letter or digit"
         )
     return name
 
@@ -128,4 +135,4 @@ def _decoded(part: str) -> str:
     try:
         return unquote(part, errors="strict")
     except UnicodeDecodeError:
-        raise invalid(f"{part!r:.80} in the path is no UTF-8: percent-encode it as that") from None
+        raise invalid(f"the path segment {part!r:.80} is not valid percent-encoded UTF-8") from None

@@ -45,7 +45,9 @@ async def create_bucket(call: Call) -> Reply:
     fields = load_object(call.body)
     name, description = field(fields, "name", ""), field(fields, "description", "")
     if len(description) > _DESCRIPTION_MAX:
-        raise invalid(f"description of {len(description)} characters: at most {_DESCRIPTION_MAX}")
+        raise invalid(
+            f"description has {len(description)} characters: at most {_DESCRIPTION_MAX} are allowed"
+        )
     home, gateway = _home_of(name), call.gateway
     settings = Settings(
         urandom(8).hex(),
@@ -96,7 +98,7 @@ async def list_keys(call: Call) -> Reply:
             await reply_grows_to(size)
             if size > _LISTED_BYTES_MAX:
                 raise invalid(
-                    f"the keys have more than {_LISTED_BYTES_MAX >> 20} MiB: narrow the filter"
+                    f"the key listing exceeds {_LISTED_BYTES_MAX >> 20} MiB: narrow the filter"
                 )
     return Reply({"keys": keys, "count": len(keys)})
 
@@ -108,7 +110,7 @@ async def get_key(call: Call) -> Reply:
         return Reply({"entries": list(map(_shown, entries)), "count": len(entries)})
     entry = await store.get(key)
     if entry is None or entry.operation != rows.PUT:
-        raise not_found(f"key not found: {key!r:.80} was never put, is deleted or has expired")
+        raise not_found(f"key not found: {key!r:.80} was never written, is deleted or has expired")
     return Reply(_shown(entry), headers=(("etag", f'"{entry.revision}"'),))
 
 
@@ -176,7 +178,9 @@ async def _settings(call: Call, home: bytes) -> SystemRow | None:
 
 def _home_of(name: str) -> bytes:
     if not _is_name(name):
-        raise invalid(f"the bucket name {name!r:.80}: use 1 to {_NAME_MAX} letters, digits, - or _")
+        raise invalid(
+            f"invalid bucket name {name!r:.80}: use 1 to {_NAME_MAX} letters, digits, - or _"
+        )
     return rows.BUCKETS + name.encode()
 
 
@@ -184,14 +188,14 @@ def _limit(fields: Message, name: str, most: int) -> int:
     """Clients say "no limit" with 0 or -1."""
     number = field(fields, name, 0)
     if not -1 <= number <= most:
-        raise invalid(f"{name} of {number!r:.80}: give 0 to {most}")
+        raise invalid(f"invalid {name} {number!r:.80}: expected 0 to {most}")
     return max(number, 0)
 
 
 def _flag(call: Call, name: str) -> bool:
     text = call.query.get(name, "false").lower()
     if text not in ("true", "false"):
-        raise invalid(f"{name} of {text!r:.80}: give true or false")
+        raise invalid(f"invalid {name} {text!r:.80}: expected true or false")
     return text == "true"
 
 

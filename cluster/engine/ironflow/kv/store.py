@@ -62,7 +62,7 @@ def condition_of(headers: Mapping[str, str]) -> Condition:
     match, none_match = headers.get("if-match"), headers.get("if-none-match")
     if none_match is not None:
         if none_match != "*" or match is not None:
-            raise invalid("If-None-Match takes only *, and no If-Match beside it")
+            raise invalid("If-None-Match must be * and cannot be combined with If-Match")
         return Condition(exists=False)
     if match is None:
         return Condition()
@@ -70,14 +70,16 @@ def condition_of(headers: Mapping[str, str]) -> Condition:
         return Condition(exists=True)
     digits = match.strip('"')
     if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(U64_MAX))):
-        raise invalid(f"If-Match of {match!r:.80}: give a revision, such as 7")
+        raise invalid(f"invalid If-Match {match!r:.80}: expected a revision, such as 7")
     return Condition(int(digits)) if int(digits) else Condition(exists=False)
 
 
 def key_of(what: str, key: str) -> str:
     """Raises ApiError."""
     if not key.isprintable() or not 0 < len(key.encode()) <= KEY_BYTES_MAX:
-        raise invalid(f"{what} {key!r:.80}: give 1 to {KEY_BYTES_MAX} bytes of printable text")
+        raise invalid(
+            f"{what} {key!r:.80} is invalid: expected 1 to {KEY_BYTES_MAX} bytes of printable text"
+        )
     return key
 
 

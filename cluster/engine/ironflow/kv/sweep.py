@@ -56,7 +56,9 @@ async def sweep(gateway: Gateway, only: bytes | None = None) -> None:
     try:
         await gateway.persist(work)
     except FloError as error:
-        _logger.warning("the keys of deleted buckets stay until a later sweep: %s", error)
+        _logger.warning(
+            "cannot remove the keys of deleted buckets; a later cleanup will retry: %s", error
+        )
 
 
 async def _remove_lives(gateway: Gateway, home: bytes) -> None:

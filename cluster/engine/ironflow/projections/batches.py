@@ -67,8 +67,9 @@ def refuse_stream(call: Call) -> ApiError | None:
         return None
     return ApiError(
         "unimplemented",
-        "this SDK's projection runner miscounts events on a stream: poll with runner.start(), as"
-        " createWorker does after this answer",
+        "streaming is not supported for this SDK version, whose projection runner miscounts "
+        "streamed events: poll with runner.start(); createWorker falls back to polling "
+        "automatically",
     )
 
 
@@ -173,8 +174,9 @@ async def _hand_out(core: Projections, stored: Stored, out: Handout, items: list
     key, event = items[0].key, items[0].event
     if out.tries >= _TRIES_SILENT and not progress.error:
         progress = progress._replace(
-            error=f"event {event.id} ({event.name}) is sent again and again, but the worker does"
-            " not finish it: look for 'Projection poll error' in its log, and correct the handler"
+            error=f"event {event.id} ({event.name}) was delivered repeatedly, but the worker "
+            "never finished it: look for 'Projection poll error' in the worker's log, "
+            "and fix the handler"
         )
     # Other patterns of events may have put another key first.
     earlier = out.ends[:1] if out.key == key else ()
@@ -238,8 +240,8 @@ async def _complain(core: Projections, request: Message, position: StreamId, err
 def _unwanted(stored: Stored) -> ApiError:
     return ApiError(
         "aborted",
-        f"the projection {stored.definition.name!r} was rebuilt, or has not handed out a batch that"
-        " ends with this event: poll again",
+        f"the projection {stored.definition.name!r} was rebuilt, or delivered no batch that ends "
+        "with this event: poll again",
     )
 
 

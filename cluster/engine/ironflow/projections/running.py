@@ -49,11 +49,11 @@ _CLOCKS_MS = 1000
 async def register(call: Call, request: Message) -> Message:
     mode = request.get("mode") or MANAGED
     if mode not in (MANAGED, EXTERNAL):
-        raise invalid(f"mode of {mode!r:.80}: give {MANAGED} or {EXTERNAL}")
+        raise invalid(f"invalid mode {mode!r:.80}: expected {MANAGED} or {EXTERNAL}")
     path = request.get("partition_key", "").removeprefix("$.").removeprefix("event.")
     if "[" in path or "*" in path or "$" in path:
         raise invalid(
-            f"partition_key of {path!r:.80}: give a plain path, such as $.data.customerId"
+            f"invalid partition_key {path!r:.80}: expected a plain path, such as $.data.customerId"
         )
     version = within("version", request.get("version") or 1, 1, 2**31 - 1)
     events = tuple(sorted(set(request.get("events", ()))))
@@ -240,7 +240,9 @@ async def position_of(core: Projections, request: Message) -> StreamId:
     # Events up to a position in the future would be passed over.
     is_far = position.timestamp_ms > core.gateway.now_ms() + _CLOCKS_MS
     if is_far and position > (await core.log.info()).last:
-        raise invalid(f"last_event_seq of {sequence} is beyond the last event: give an event's seq")
+        raise invalid(
+            f"last_event_seq {sequence} is beyond the last event: pass the seq of a delivered event"
+        )
     if is_shared(sequence):
         last = StreamId(position.timestamp_ms, 1 << 63)
         record = await core.log.find(request.get("last_event_id", ""), before(position), last)
@@ -271,7 +273,10 @@ def event_message(item: Item) -> Message:
 def _runnable(stored: Stored) -> Stored:
     if stored.definition.mode == SQL:
         name = stored.definition.name
-        raise ApiError("failed_precondition", f"{name!r} is a SQL projection, which the nodes run")
+        raise ApiError(
+            "failed_precondition",
+            f"{name!r} is a SQL projection: it runs on the server, so a worker cannot run it",
+        )
     return stored
 
 
@@ -279,7 +284,10 @@ def check_mode(stored: Stored, is_save: bool) -> None:
     name, _, mode, *_ = stored.definition
     if (mode == MANAGED) != is_save:
         wanted = "SaveProjectionState" if mode == MANAGED else "AckProjectionEvents"
-        raise ApiError("failed_precondition", f"{name!r} is {mode}: call {wanted}")
+        raise ApiError(
+            "failed_precondition",
+            f"the projection {name!r} is in {mode} mode: call {wanted} instead",
+        )
 
 
 def limit_of(request: Message) -> int:
@@ -291,8 +299,8 @@ def limit_of(request: Message) -> int:
 def _check_whole(request: Message) -> None:
     if request.get("partition") not in (None, "", GLOBAL):
         raise invalid(
-            "a projection has one position, so the events of other partitions would be lost: give"
-            " no partition, and read it from metadata.__partition"
+            "cannot poll a single partition: a projection has one cursor, so events of other "
+            "partitions would be skipped; omit partition, and read it from metadata.__partition"
         )
 
 
@@ -304,6 +312,6 @@ def token_of(request: Message) -> str:
 def _lost(name: str) -> ApiError:
     return ApiError(
         "aborted",
-        f"the lease of the projection {name!r:.260} has ended, or another runner has it: acquire"
-        " it, and load the state again",
+        f"the lease of the projection {name!r:.260} has expired or belongs to another runner: "
+        "acquire the lease and reload the state",
     )

@@ -55,7 +55,9 @@ async def position_of_event(core: Projections, event_id: str) -> StreamId:
 
 async def get(call: Call, request: Message) -> Message:
     if "as_of" in request:
-        raise ApiError("unimplemented", "a projection keeps only its present state: give no as_of")
+        raise ApiError(
+            "unimplemented", "as_of is not supported: a projection keeps only its current state"
+        )
     core, key = core_of(call), key_of(request.get("partition", ""))
     stored = await here(call, core, await core.get(request.get("name", "")))
     info = _info(call, stored)
@@ -99,7 +101,10 @@ async def partitions(call: Call, name: str, limit: int, part: str) -> list[str]:
         if len(found) == limit:
             break
         if searched == _SEARCHED_MAX:
-            message = f"q is looked for in {_SEARCHED_MAX} partitions: get a state by its key"
+            message = (
+                f"the search parameter q scans at most {_SEARCHED_MAX} projection partitions: "
+                "fetch the state by its partition key instead"
+            )
             raise ApiError("out_of_range", message)
     return found
 
@@ -107,7 +112,7 @@ async def partitions(call: Call, name: str, limit: int, part: str) -> list[str]:
 async def rebuild(call: Call, request: Message) -> Message:
     if request.get("partition") or request.get("to_event_id"):
         message = (
-            "a rebuild has all partitions, up to the last event: give no partition or to_event_id"
+            "partial rebuilds of a projection are not supported: omit partition and to_event_id"
         )
         raise ApiError("unimplemented", message)
     core, name, first = core_of(call), request.get("name", ""), request.get("from_event_id")
@@ -138,7 +143,9 @@ async def rebuild_job(call: Call, request: Message) -> Message:
 async def cancel(call: Call, request: Message) -> Message:
     core, name = core_of(call), request.get("name", "")
     if not await core.cancel(name):
-        raise ApiError("failed_precondition", f"no rebuild of {name!r} is under way")
+        raise ApiError(
+            "failed_precondition", f"no rebuild of the projection {name!r} is in progress"
+        )
     sweep(call, core)
     return {"status": "cancelled"}
 

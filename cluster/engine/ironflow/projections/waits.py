@@ -70,7 +70,10 @@ async def _chase(call: Call, request: Message, target: StreamId | None = None) -
     core, key = core_of(call), request.get("partition", "")
     stored = await core.get(request.get("name", ""))
     if key and stored.definition.mode != MANAGED:
-        message = f"the projection {stored.definition.name!r} has no states: give no partition"
+        message = (
+            f"the projection {stored.definition.name!r} is not in managed mode, so it has no "
+            "partitioned state: omit partition"
+        )
         raise ApiError("failed_precondition", message, status=409)
     if target is None:
         target = id_of(sequence := within("min_seq", request.get("min_seq", 0), 0, 2**62))

@@ -54,11 +54,16 @@ class Ack(NamedTuple):
     def checked(self) -> "Ack":
         """Raises ApiError."""
         if not self.event_id.isprintable() or not 0 < len(self.event_id.encode()) <= NAME_BYTES_MAX:
-            raise invalid(f"the event id {self.event_id!r:.80}: give that of a delivered event")
+            raise invalid(
+                f"invalid event id {self.event_id!r:.80}: expected the id of a delivered event"
+            )
         if self.kind not in ("ack", "nak", "term"):
-            raise invalid(f"the ack type {self.kind!r:.80}: give ack, nak or term")
+            raise invalid(f"invalid ack type {self.kind!r:.80}: expected ack, nak or term")
         if not 0 <= self.delay_ms <= groups.DELAY_MS_MAX:
-            raise invalid(f"a delay of {self.delay_ms} ms: give 0 to {groups.DELAY_MS_MAX}")
+            raise invalid(
+                f"invalid redelivery delay of {self.delay_ms} ms: expected 0 to "
+                f"{groups.DELAY_MS_MAX}"
+            )
         return self
 
     def report(self, record: StreamId, token: int) -> SettledRecord:
@@ -158,7 +163,7 @@ class Holders:
 async def ack_event(call: Call, request: Message) -> Message:
     gateway, ack, subscriber = call.gateway, ack_of(request), request.get("consumer_id", "")
     if not _SUBSCRIBER.fullmatch(subscriber):
-        raise invalid(f"the consumer id {subscriber!r:.80}: give the event's subscription_id")
+        raise invalid(f"invalid consumer id {subscriber!r:.80}: pass the event's subscription_id")
     holder = call.site.part(Holders).by_id.get((gateway.namespace, subscriber))
     if holder is not None and (held := holder.take(ack)):
         await holder.store(ack, held)

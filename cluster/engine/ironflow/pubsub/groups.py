@@ -97,8 +97,8 @@ def key_of(request: Message) -> bytes:
     for what, text in zip(("name", "namespace"), parts, strict=True):
         if not text.isprintable() or " " in text or not 0 < len(text.encode()) <= _NAME_BYTES_MAX:
             raise invalid(
-                f"the {what} {text!r:.80} of a consumer group: give 1 to {_NAME_BYTES_MAX} bytes"
-                " without spaces or control characters"
+                f"invalid {what} {text!r:.80} for a consumer group: expected 1 to "
+                f"{_NAME_BYTES_MAX} bytes without spaces or control characters"
             )
     return _GROUPS + " ".join(parts).encode()
 
@@ -142,7 +142,10 @@ async def create(call: Call, request: Message, replay: int = 0) -> Group | None:
     if any(each.key == key for each in others):
         return None
     if len(others) >= GROUPS_MAX:
-        message = f"the environment has {GROUPS_MAX} consumer groups: delete one first"
+        message = (
+            f"the environment has reached its limit of {GROUPS_MAX} consumer groups: delete one "
+            "first"
+        )
         raise ApiError("failed_precondition", message)
     if log.stream == TOPICS:
         await log.keep()
@@ -159,7 +162,9 @@ async def create(call: Call, request: Message, replay: int = 0) -> Group | None:
 async def create_group(call: Call, request: Message) -> Message:
     group = await create(call, request)
     if group is None:
-        message = f"the consumer group {request['name']!r} exists: join, update or delete it"
+        message = (
+            f"the consumer group {request['name']!r} already exists: join, update or delete it"
+        )
         raise ApiError("already_exists", message)
     return group._asdict()
 
@@ -171,7 +176,7 @@ async def get_group(call: Call, request: Message) -> Message:
 async def list_groups(call: Call, request: Message) -> Message:
     limit, cursor = request.get("limit") or 100, request.get("cursor", "")
     if not 0 < limit <= GROUPS_MAX:
-        raise invalid(f"limit of {limit}: give 1 to {GROUPS_MAX}")
+        raise invalid(f"invalid limit {limit}: expected 1 to {GROUPS_MAX}")
     found = {
         f"{each.name} {each.namespace}": each
         for each in await _all(call.gateway)
@@ -189,14 +194,18 @@ async def update_group(call: Call, request: Message) -> Message:
     names = tuple(request.get("update_mask") or _MUTABLE)
     for name in names:
         if name not in _MUTABLE:
-            raise invalid(f"update_mask has {name!r:.80}: name some of {', '.join(_MUTABLE)}")
+            raise invalid(
+                f"invalid field {name!r:.80} in update_mask: updatable fields are "
+                f"{', '.join(_MUTABLE)}"
+            )
     while True:
         old, version = await find(gateway, given)
         group, selection = _changed(old._replace(updated_at=gateway.now_ms()), given, names)
         if selection.choice.stream != place(gateway, old).stream:
             raise invalid(
-                f"the pattern {group.pattern!r:.80} reads another log than {old.pattern!r:.80}, in"
-                " which the group has its position: create a new group"
+                f"cannot change the consumer group's pattern from {old.pattern!r:.80} to "
+                f"{group.pattern!r:.80}: it reads another log, where the group's offset is not "
+                "valid. Create a new group"
             )
         if await _store(gateway, old.key, group, version):
             break
@@ -231,9 +240,12 @@ def _changed(group: Group, request: Message, names: tuple[str, ...]) -> tuple[Gr
     group = group._replace(**fields)
     for name, (least, most) in _RANGES.items():
         if not least <= (value := getattr(group, name)) <= most:
-            raise invalid(f"{name} of {value}: give {least} to {most}")
+            raise invalid(f"invalid {name} {value}: expected {least} to {most}")
     if group.status not in ("active", "paused"):
-        raise invalid(f"the status {group.status!r}: give active or paused, or delete the group")
+        raise invalid(
+            f"invalid consumer group status {group.status!r}: use active or paused, or delete the "
+            "group"
+        )
     if len(dump(group.metadata)) > _METADATA_BYTES_MAX:
         raise invalid(f"the metadata is too large: at most {_METADATA_BYTES_MAX} bytes as JSON")
     return group, Selection(group.pattern, group.filter_expr)

@@ -69,8 +69,8 @@ class _Connection:
                 self._acknowledge(ack, field(frame, "subscriptionId", ""))
             case _:
                 raise invalid(
-                    "the frame is not known: give the type subscribe with a subscription that has a"
-                    " pattern, unsubscribe with a subscriptionId, or ack with an eventId"
+                    "invalid WebSocket message: expected the type subscribe with "
+                    "subscription.pattern, unsubscribe with subscriptionId, or ack with eventId"
                 )
 
     async def _subscribe(self, pattern: str, options: Options) -> None:
@@ -142,7 +142,7 @@ def _options_of(fields: Message) -> Options:
     elif after is not None:
         after = field(fields, "startAfterSequence", 0)
     if (ack_mode := field(fields, "ackMode", "") or "auto") not in ("auto", "manual"):
-        raise invalid(f"ackMode of {ack_mode!r:.80}: give auto or manual")
+        raise invalid(f"invalid ackMode {ack_mode!r:.80}: expected auto or manual")
     return Options(
         field(fields, "replay", 0),
         after,

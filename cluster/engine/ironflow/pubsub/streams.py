@@ -50,13 +50,15 @@ async def _member(call: Call, request: Message) -> Member:
 async def _listen(call: Call, requests: AsyncIterator[Message], outbox: Outbox) -> None:
     first: Message = await anext(requests, {})
     if "join" not in first:
-        raise invalid("the first request must be a join")
+        raise invalid("the first request on the stream must be a join of a consumer group")
     member = await _member(call, first["join"])
     outbox.spawn(_deliver(member, outbox))
     storing: set[asyncio.Task[None]] = set()
     async for request in requests:
         if "ack" not in request:
-            raise invalid("a stream joins one group: send only acks after the join")
+            raise invalid(
+                "this stream has already joined a consumer group: send only acks after the join"
+            )
         result = {key: request["ack"].get(key) for key in ("ack_id", "event_id")} | {"code": "ok"}
         try:
             held = member.take(ack := ack_of(request["ack"]))

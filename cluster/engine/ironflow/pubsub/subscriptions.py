@@ -98,8 +98,9 @@ class Subscription:
         if not is_same or options.filter not in ("", group.filter_expr):
             raise ApiError(
                 "failed_precondition",
-                f"the consumer group {group.name!r} has the pattern {group.pattern!r} and the"
-                f" filter {group.filter_expr!r:.80}: give the same, or update the group",
+                f"the consumer group {group.name!r} has the pattern {group.pattern!r} and the "
+                f"filter {group.filter_expr!r:.80}: subscribe with the same values, or update the "
+                "group",
             )
         return group
 
@@ -149,14 +150,15 @@ def _check(options: Options) -> None:
     after = options.start_after_sequence
     if not 0 <= options.replay <= REPLAY_MAX:
         raise invalid(
-            f"replay of {options.replay}: give 0 to {REPLAY_MAX}, or use start_after_sequence"
+            f"invalid replay {options.replay}: expected 0 to {REPLAY_MAX}, or use "
+            "start_after_sequence"
         )
     if after is not None and not 0 <= after < 1 << 64:
-        raise invalid("start_after_sequence is out of range: give the sequence of an event, or 0")
+        raise invalid("start_after_sequence is out of range: pass an event's sequence number, or 0")
     if after is not None and options.replay:
-        raise invalid("give either replay or start_after_sequence")
+        raise invalid("set either replay or start_after_sequence, not both")
     if after is not None and options.consumer_group:
-        raise invalid("a consumer group has its own position: drop start_after_sequence")
+        raise invalid("a consumer group tracks its own position: omit start_after_sequence")
 
 
 class _Window(Holder):

@@ -63,14 +63,17 @@ def checked(request: Message) -> Message:
     definition.pop("change_reason", None)
     function = name_of("the function's id", definition.get("id", ""))
     if function.startswith(b"@"):
-        raise invalid("ids that begin with @ are the engine's own: use another one")
+        raise invalid(
+            "function ids that begin with @ are reserved for the engine's own functions: use "
+            "another id"
+        )
     definition.setdefault("name", definition["id"])
     definition["retry"] = _checked_retry(_RETRY | definition.get("retry", {}))
     mode = definition.get("preferred_mode") or ("push" if "endpoint_url" in definition else "pull")
     definition["preferred_mode"] = mode
     if mode == "push":
         if "endpoint_url" not in definition:
-            raise invalid("push mode needs an endpoint_url: give one, or use pull mode")
+            raise invalid("push mode needs an endpoint_url: set one, or use pull mode")
         check_url(definition["endpoint_url"])
     _keep_ms(definition)
     _check_choice(definition, "pause_behavior", ["hold", "release"])
@@ -99,7 +102,7 @@ def _without_blanks(message: Message) -> Message:
 
 def _check_choice(fields: Message, name: str, choices: list[str]) -> None:
     if fields.get(name, choices[0]) not in choices:
-        raise invalid(f"{name} of {fields[name]!r:.80}: give one of {', '.join(choices)}")
+        raise invalid(f"invalid {name} {fields[name]!r:.80}: expected one of {', '.join(choices)}")
 
 
 def _keep_ms(definition: Message) -> int:
@@ -113,8 +116,8 @@ def _keep_ms(definition: Message) -> int:
         if ms <= TTL_MS_MAX:
             return ms
     raise invalid(
-        f"recording_retention of {text!r:.80}: give hours, days, weeks or years, such as 12h, 30d,"
-        f" 2w or 7y, up to {TTL_MS_MAX // _DAY_MS}d, or forever"
+        f"invalid recording_retention {text!r:.80}: expected hours, days, weeks or years, such as "
+        f"12h, 30d, 2w or 7y, up to {TTL_MS_MAX // _DAY_MS}d, or forever"
     )
 
 
@@ -123,7 +126,7 @@ def _checked_retry(retry: Message) -> Message:
     within("initial_delay_ms", retry["initial_delay_ms"], 1, TTL_MS_MAX)
     within("max_delay_ms", retry["max_delay_ms"], 1, TTL_MS_MAX)
     if not 1 <= retry["backoff_factor"] <= 1000:
-        raise invalid(f"backoff_factor of {retry['backoff_factor']}: 1 to 1000")
+        raise invalid(f"invalid backoff_factor {retry['backoff_factor']}: expected 1 to 1000")
     _check_choice(retry, "on_exhausted", ["fail", "pause"])
     return retry
 
@@ -137,7 +140,9 @@ def _make_plain(cron_triggers: list[Message]) -> None:
         each["cron"] = schedule.rules if zone == "UTC" else f"TZ={zone} {schedule.rules}"
         zones.add(zone)
     if len(zones) > 1:
-        raise invalid("the cron triggers of a function have one timezone: give each the same TZ=")
+        raise invalid(
+            "all cron triggers of a function must share one timezone: use the same TZ= in each"
+        )
 
 
 def _check_triggers(definition: Message) -> None:
@@ -150,10 +155,13 @@ def _check_triggers(definition: Message) -> None:
             raise invalid("a trigger needs an event or a cron rule")
         if "expression" in each:
             if "cron" in each:
-                raise invalid("a cron trigger has no event to filter: leave out its expression")
+                raise invalid("a cron trigger has no event to filter: omit its expression")
             expressions.check(each["expression"], VARIABLES)
     if len({each.get("event") for each in triggers if "cron" in each}) > 1:
-        raise invalid("the cron triggers of a function must name one event: use several functions")
+        raise invalid(
+            "all cron triggers of a function must use the same event name: define a function for "
+            "each event"
+        )
     _make_plain([each for each in triggers if "cron" in each])
     if schedule := schedule_of(definition):
         check_name(definition["id"].encode())
@@ -193,7 +201,10 @@ def rules_of(definition: Message) -> Rules:
         lanes["actor_key"] = {"key": definition["actor_key"]}
     keys = {each.get("key") and path_into(name, each["key"]) for name, each in lanes.items()}
     if len(keys) > 1:
-        raise invalid(f"{' and '.join(lanes)} have different keys: a function counts by one")
+        raise invalid(
+            f"{' and '.join(lanes)} have different keys: these settings of a function must all "
+            "use the same key"
+        )
     limit = within("the limit", lanes.get("concurrency", {}).get("limit", 0), 0, U32_MAX)
     debounce, throttle = lanes.get("debounce", {}), lanes.get("throttle")
     throttle_ms = 0

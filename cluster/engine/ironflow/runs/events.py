@@ -49,7 +49,12 @@ async def trigger_batch(call: Call, request: Message) -> Message:
     results: list[Message] = []
     for each in events:
         if results and results[-1].get("error", {}).get("retryable"):
-            error = {"message": "not emitted, as an event before it has met an outage"}
+            error = {
+                "message": (
+                    "event not emitted: the cluster was unavailable for an event before it in the "
+                    "batch"
+                )
+            }
             results.append({"error": {**error, "code": "UNAVAILABLE", "retryable": True}})
             continue
         try:

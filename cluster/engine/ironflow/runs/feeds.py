@@ -167,7 +167,7 @@ class Feed:
         try:
             found = await self._gateway.ask(body, body.slot, body.wait_ms)
         except FloError as error:
-            _logger.debug("partition %d gives no runs: %s", body.slot, error)
+            _logger.debug("cannot fetch ready runs from partition %d: %s", body.slot, error)
             await asyncio.sleep(_OUTAGE_PAUSE_S)
         else:
             self._ready.extend([(self._loop.time() + _SURPLUS_S, each) for each in found.tasks])

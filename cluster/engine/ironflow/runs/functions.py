@@ -127,7 +127,7 @@ async def register(call: Call, request: Message) -> Message:
 async def update_status(call: Call, request: Message) -> Message:
     function, status = request.get("id", ""), request.get("status", "")
     if status not in _STATUSES:
-        raise invalid(f"status of {status!r:.80}: give one of {', '.join(_STATUSES)}")
+        raise invalid(f"invalid status {status!r:.80}: expected one of {', '.join(_STATUSES)}")
     name = name_of("the function's id", function)
     change = _Change(call, name)
     while True:
@@ -138,8 +138,8 @@ async def update_status(call: Call, request: Message) -> Message:
         if "version" not in definition:
             raise ApiError(
                 "failed_precondition",
-                f"{function!r} was not registered through this API, so it has no status: pause its"
-                " schedule or stop its workers instead",
+                f"cannot set the status of the function {function!r}, which was not registered "
+                "through this API: pause its schedule or stop its workers instead",
             )
         if definitions.status_of(definition) == status:
             break
@@ -188,7 +188,7 @@ async def find(gateway: Gateway, function: str) -> FunctionInfo:
         status = definitions.status_of(definitions.definition_in(info))
         raise ApiError(
             "failed_precondition",
-            f"the function {function!r} is {status}: make it active with UpdateFunctionStatus",
+            f"the function {function!r} is {status}: activate it with UpdateFunctionStatus",
         )
     return info
 
@@ -227,7 +227,7 @@ async def delete(call: Call, request: Message) -> Message:
 
 def page_size(given: int, default: int) -> int:
     if given < 0:
-        raise invalid(f"limit of {given}: 1 to {PAGE_MAX}")
+        raise invalid(f"invalid limit {given}: expected 1 to {PAGE_MAX}")
     return min(given or default, PAGE_MAX)
 
 

@@ -87,8 +87,8 @@ def comparison_in(match: str) -> tuple[str, object]:
         if isinstance(value := json.loads(literal, parse_constant=int), str | int | float):
             return path, value
     raise invalid(
-        f"match of {match!r:.80}: give a path, or compare one path with a text, a number or a"
-        ' boolean, as in data.id == "a7"'
+        f"invalid match {match!r:.80}: use a field path, or compare one path with a string, "
+        'number or boolean, as in data.id == "a7"'
     )
 
 
@@ -96,7 +96,9 @@ def path_into(what: str, text: str) -> bytes:
     """The path into an input for one such as `event.data.id`, `data.id`, `$.data.id` or `id`."""
     names = text.removeprefix("$.").removeprefix("event.").split(".")
     if any(mark in name for name in names for mark in " []()=<>!&|'\""):
-        raise invalid(f"{what} of {text!r:.80}: give the path of a field, such as data.order.id")
+        raise invalid(
+            f"{what} must be the path of a field, such as data.order.id, not {text!r:.80}"
+        )
     if names[0] == "data" and names[1:]:
         del names[0]
     elif names[0] in ("metadata", "data") or (text.startswith("event.") and names[0] in _OF_HEAD):

@@ -59,14 +59,18 @@ def ticket_of(job_id: str, token: str) -> Ticket:
     """Raises ApiError."""
     job, found = job_named(job_id), _TOKEN.fullmatch(token or job_id.partition("-")[2])
     if job is None:
-        raise invalid(f"{job_id!r:.80} is no job id: send the one that the poll has given")
+        raise invalid(f"{job_id!r:.80} is not a valid job id: send the id from the poll response")
     if found is None:
-        raise stale("the lease token is not that of this job")
+        raise stale("the lease token does not match this job")
     return Ticket(*job, int(found[1]), int(found[2]), found[3])
 
 
-def stale(why: str = "the run has ended, was paused, or has gone to another worker") -> ApiError:
-    return ApiError("aborted", f"this job is over: {why}", status=409, name="STALE_EXECUTION")
+def stale(
+    why: str = "the run has ended, was paused, or was reassigned to another worker",
+) -> ApiError:
+    return ApiError(
+        "aborted", f"this job is no longer active: {why}", status=409, name="STALE_EXECUTION"
+    )
 
 
 class Memo(NamedTuple):

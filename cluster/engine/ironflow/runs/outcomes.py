@@ -59,7 +59,7 @@ async def ending_of(gateway: Gateway, ticket: Ticket, status: str, body: Message
         ms = _bounded(time_ms("until", field(given, "until", "")) - gateway.now_ms())
         step = NewStep(step_id, steps.name_in(step_id), StepKind.SLEEP.value, _OPEN, ms=ms)
     else:
-        raise invalid(f"a yield of the type {kind!r:.80} is unknown")
+        raise invalid(f"unknown yield type {kind!r:.80} in the worker's report")
     return Ending(Next.WAIT, memo, steps=(step,))
 
 
@@ -112,14 +112,14 @@ async def _wait(gateway: Gateway, ticket: Ticket, step_id: bytes, wanted: Messag
     timeout = wanted.get("timeout") or _WAIT
     ms = timeout if type(timeout) is int else amount_of(timeout)
     if ms is None:
-        raise invalid(f'timeout of {timeout!r:.80}: give a duration such as "30s" or "7d"')
+        raise invalid(f'invalid timeout {timeout!r:.80}: expected a duration such as "30s" or "7d"')
     given, path, value = wanted.get("match_value"), b"", b""
     if match:
         match, literal = comparison_in(match)
         path = path_into("match", match)
         if literal is not None:
             if given not in (None, ""):
-                raise invalid("match has a value already: leave out match_value")
+                raise invalid("the match expression already contains a value: omit match_value")
             found = match_value(literal)
         elif given in (None, ""):
             found = value_at(stored((await _read(gateway, ticket, whole=True)).input), path)
@@ -127,13 +127,13 @@ async def _wait(gateway: Gateway, ticket: Ticket, step_id: bytes, wanted: Messag
             found = match_value(given)
         if found is None or len(found) > MATCH_BYTES_MAX:
             raise invalid(
-                f"the wait for {name!r} could never end: the run's event has no text of up to"
-                f" {MATCH_BYTES_MAX} bytes and no number at {match!r}. Correct match, or give"
-                " match_value"
+                f"the wait for {name!r} can never match: the run's triggering event has no string "
+                f"of up to {MATCH_BYTES_MAX} bytes and no number at {match!r}. Correct match, or "
+                "set match_value"
             )
         value = found
     elif given not in (None, ""):
-        raise invalid("match_value needs match, the path at which an event must have it")
+        raise invalid("match_value needs match, the path of the event field to compare it with")
     await gateway.events.follow(slot_of_id(ticket.run))
     listen = encode_listen(Listen(await gateway.events.end(), path, value))
     return NewStep(step_id, name.encode(), StepKind.EVENT.value, _OPEN, listen, _bounded(ms))

@@ -51,7 +51,10 @@ def registration(
     names = field(body, "function_ids", list[str]())
     # A worker that has only projections lists none. Protobuf omits that list, but not the version.
     if body.keys().isdisjoint(("function_ids", "version")) or len(names) > TAKE_MAX:
-        raise invalid(f"{len(names)} function_ids: list the worker's functions, at most {TAKE_MAX}")
+        raise invalid(
+            f"function_ids has {len(names)} entries: list the worker's functions, at most "
+            f"{TAKE_MAX}"
+        )
     served = [wire.WorkerProcess(name_of("a function's id", each), 0) for each in names]
     version = {k: v for k, v in field(body, "version", Message()).items() if k != _STREAM}
     own = {**version, _STREAM: stream} if stream else version
@@ -117,7 +120,7 @@ async def announce(call: Call, who: wire.WorkerRegister, change: str) -> None:
         await log.keep()
         await call.gateway.write(_news(call.gateway, who, change), log.slot)
     except FloError as error:
-        _logger.debug("a worker's change is not announced: %s", error)
+        _logger.debug("cannot publish a worker status event: %s", error)
 
 
 def _news(

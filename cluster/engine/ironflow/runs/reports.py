@@ -48,10 +48,10 @@ async def report(gateway: Gateway, worker: bytes, job_id: str, body: Message) ->
     """Raises ApiError. A report that can never be stored fails the run, which would repeat it."""
     ticket = ticket_of(job_id, field(body, "lease_token", ""))
     if field(body, "execution_seq", ticket.task) != ticket.task:
-        raise stale("execution_seq is not that of this job")
+        raise stale("execution_seq does not match this job")
     status = field(body, "status", "")
     if status not in _STATUSES:
-        raise invalid(f"status of {status!r:.80}: give one of {', '.join(_STATUSES)}")
+        raise invalid(f"invalid status {status!r:.80}: expected one of {', '.join(_STATUSES)}")
     offset = field(body, "step_offset", -1)
     with _answers():
         await _store(Writer(gateway, worker, ticket, offset), status, body)
@@ -137,7 +137,11 @@ class Writer:
             if not is_held:
                 return
             must_read = True
-        raise ApiError("unavailable", "other reports of this job keep coming first: send it again")
+        raise ApiError(
+            "unavailable",
+            "the report conflicted repeatedly with concurrent reports for the same job: send it "
+            "again",
+        )
 
     async def _read(self) -> Memo:
         body = RunGet(self.gateway.namespace, self.ticket.run, whole=True)

@@ -64,7 +64,9 @@ class _Listing:
         self._gateway = gateway
         given = {request.get("status", ""), *request.get("statuses", ())} - {"", "unspecified"}
         if unknown := given - _STATES.keys():
-            raise invalid(f"status of {unknown.pop()!r:.80}: give one of {', '.join(_STATES)}")
+            raise invalid(
+                f"invalid status {unknown.pop()!r:.80}: expected one of {', '.join(_STATES)}"
+            )
         self._statuses = given or set(_STATES)
         self._states = {state for each in self._statuses for state in _STATES[each]}
         self._since_ms = request.get("since") or 0
@@ -139,7 +141,7 @@ def _decoded(cursor: str) -> tuple[tuple[int, bytes], dict[str, int]]:
         ms, run, pages = json.loads(base64.urlsafe_b64decode(cursor))
         if all(type(each) is int and 0 <= each <= U64_MAX for each in (ms, *pages.values())):
             return (ms, bytes.fromhex(run)), pages
-    raise invalid("this is no cursor: pass the next_cursor of the page before, unchanged")
+    raise invalid("invalid cursor: pass the previous page's next_cursor unchanged")
 
 
 async def _named(gateway: Gateway, sources: list[_Source], name: str) -> list[wire.RunSummary]:

@@ -76,13 +76,14 @@ async def read(gateway: Gateway, run_id: str, *, with_steps: bool = False) -> wi
                 count = summary.step_count if with_steps else 0
                 return found._replace(steps=tuple(await gateway.steps(run, found.steps, count)))
     raise not_found(
-        f"run not found: the environment {gateway.namespace.decode()!r} has no run {run_id!r:.80}."
-        " Check the id; an ended run is kept for the time of its function's retention"
+        f"run not found: the environment {gateway.namespace.decode()!r} has no run "
+        f"{run_id!r:.80}. Check the id; finished runs are deleted after their function's "
+        "retention period"
     )
 
 
 def summary_of(run: wire.RunDetails) -> wire.RunSummary:
-    assert run.summary is not None, "only a read with `seen` lacks it"
+    assert run.summary is not None, "the run summary is missing from an unconditional read"
     return run.summary
 
 
@@ -135,7 +136,7 @@ def _outcome(details: wire.RunDetails) -> Message:
 async def result_of(gateway: Gateway, function: str, run_id: str, until: float) -> Message:
     """The message `RunResult`, at the run's end or at `until` on the loop's clock."""
     run = parse_id(run_id)
-    assert run is not None, "the cluster has named it"
+    assert run is not None, "the cluster's response lacks the run"
     result: Message = {"run_id": run_id, "function_id": function}
     wait = partial(_arrived, gateway, wire.RunAwait(gateway.namespace, run, BLOCK_MS))
     with suppress(TimeoutError):
@@ -213,11 +214,17 @@ async def resume(call: Call, request: Message) -> Message:
         await give(gateway, run, Order.RESUME)
     elif run.paused:
         if details.parent:
-            raise not_now("another run has started this one: resume it without from_step")
+            raise not_now(
+                "a paused child run cannot restart from an earlier step: resume it without "
+                "from_step"
+            )
         if split_memo(details.memo)[1] == COMPENSATES:
-            raise not_now("the run would be rolled back: resume it without from_step")
+            raise not_now(
+                "restarting from a step cancels the run first, so its steps would be rolled "
+                "back: resume it without from_step"
+            )
         # Only an ended run can forget steps.
-        reason = b"it is resumed from an earlier step"
+        reason = b"cancelled in order to resume from an earlier step"
         cancelled = wire.RunOrder(gateway.namespace, run.run, Order.CANCEL.value, None, reason)
         retried = wire.RunOrder(gateway.namespace, run.run, Order.RETRY.value, first)
         slot = slot_of_id(run.run)
@@ -228,8 +235,8 @@ async def resume(call: Call, request: Message) -> Message:
         await give(gateway, run, Order.RETRY, first)
     else:
         raise not_now(
-            f"the run's status is {status_of(run)}: only a paused, failed or cancelled run can go"
-            " on, and a completed one with from_step"
+            f"the run's status is {status_of(run)}: only a paused, failed or cancelled run can be "
+            "resumed, or a completed one with from_step"
         )
     return await get(call, {"id": run_id})
 
@@ -238,7 +245,7 @@ async def patch(call: Call, request: Message) -> Message:
     step_id = request.get("step_id", "")
     run_id = step_id.partition(":")[0]
     if parse_id(run_id) is None:
-        raise invalid(f"{step_id!r:.80} is no step id: take one from the steps of the run")
+        raise invalid(f"{step_id!r:.80} is not a valid step id: use an id returned by GetRunSteps")
     details = await read(call.gateway, run_id, with_steps=True)
     tries = steps.tries_of(run_id, details.steps, step_id)
     head = head_of("patched", request.get("reason", ""))

@@ -38,8 +38,8 @@ def stored_id(run: str, step_id: str) -> bytes:
     own = step_id[len(run) + 1 :].encode(errors="replace")
     if len(own) > STEP_ID_BYTES_MAX:
         raise invalid(
-            f"the step id {step_id!r:.80} has more than {STEP_ID_BYTES_MAX} bytes beside its run:"
-            " shorten the names of the step and of its branches"
+            f"the step id {step_id!r:.80} has more than {STEP_ID_BYTES_MAX} bytes after the run "
+            "id: shorten the names of the step and of its branches"
         )
     return own
 
@@ -61,7 +61,7 @@ def reported(run: str, step: object) -> NewStep:
     elif status == "failed":
         output = encoded(field(field(step, "error", Message()), "message", ""))
     else:
-        raise invalid(f"status of {status!r:.80}: a step is completed or failed")
+        raise invalid(f"invalid step status {status!r:.80}: expected completed or failed")
     ms = step.get("duration_ms")
     return NewStep(
         stored_id(run, field(step, "id", "")),

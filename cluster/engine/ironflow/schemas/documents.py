@@ -61,9 +61,12 @@ class Checker:
         """Raises ApiError."""
         document = text.encode(errors="backslashreplace")
         if len(document) > BYTES_MAX:
-            raise invalid(f"schema_json of {len(document)} bytes: at most {BYTES_MAX}")
+            raise invalid(f"schema_json has {len(document)} bytes: at most {BYTES_MAX} are allowed")
         if not isinstance(load(document, "schema_json"), dict | bool):
-            raise invalid('schema_json is no JSON Schema: give an object like {"type": "object"}')
+            raise invalid(
+                'schema_json is not a valid JSON Schema: expected an object such as {"type": '
+                '"object"}'
+            )
         await self._places.acquire()
         # The place is taken until the process ends, also if the caller leaves.
         compiling = asyncio.get_running_loop().run_in_executor(None, _compile, document)
@@ -98,10 +101,10 @@ def _compile(document: bytes) -> None:
         raise ApiError("unavailable", "the node is too busy to check a schema: try again") from None
     if done.returncode < 0:
         raise invalid(
-            f"schema_json takes more than {CPU_S_MAX} s or {MEMORY_BYTES_MAX >> 20} MiB to compile:"
-            " give it fewer patterns, or smaller repetitions in them"
+            f"schema_json takes more than {CPU_S_MAX} s or {MEMORY_BYTES_MAX >> 20} MiB to "
+            "compile: use fewer regular expressions, or smaller repetition counts in them"
         )
     if done.returncode:
-        raise RuntimeError(f"the check of a schema has failed: {done.stderr[-1000:]!r}")
+        raise RuntimeError(f"the schema validation process failed: {done.stderr[-1000:]!r}")
     if done.stdout:
-        raise invalid(f"schema_json is no JSON Schema: {done.stdout.decode()}")
+        raise invalid(f"schema_json is not a valid JSON Schema: {done.stdout.decode()}")

@@ -102,8 +102,8 @@ async def _replace(gateway: Gateway, key: bytes, old: SystemRow | None, new: byt
     if new is not None and (count > SCHEMAS_MAX or size > BYTES_MAX):
         raise ApiError(
             "failed_precondition",
-            f"{count} schemas in {size} bytes: an environment has room for {SCHEMAS_MAX}, in"
-            f" {BYTES_MAX} bytes. Delete old versions",
+            f"{count} schemas totalling {size} bytes exceed the environment's limit of "
+            f"{SCHEMAS_MAX} schemas or {BYTES_MAX} bytes. Delete old versions",
         )
     expected = {key: old.version if old else 0, _USAGE: usage.version if usage else 0}
     writes = SystemChange(key, new), SystemChange(_USAGE, dump([count, size]))

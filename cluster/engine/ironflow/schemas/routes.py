@@ -27,7 +27,7 @@ _VERSIONS_MAX = 100
 
 def _name(request: Message) -> str:
     if not request.get("event_name"):
-        raise invalid('give an event_name, such as "order.placed"')
+        raise invalid('event_name is required, for example "order.placed"')
     return event_name(request["event_name"])
 
 
@@ -81,7 +81,7 @@ async def _try_upcast(call: Call, request: Message) -> Message:
     name = _name(request)
     first, last = _version(request, "from_version"), _version(request, "to_version")
     if not first < last <= first + STEPS_MAX:
-        raise invalid(f"to_version of {last}: give one from 1 to {STEPS_MAX} above from_version")
+        raise invalid(f"invalid to_version {last}: it must exceed from_version by 1 to {STEPS_MAX}")
     known = {each.version for each in await registry.listing(call.gateway, name)}
     steps = []
     for to in range(first + 1, last + 1):
@@ -126,7 +126,7 @@ def _body(call: Call, method: str) -> Message:
 def _in_path(call: Call) -> Message:
     text = call.path.get("version", "0")
     if not (text.isascii() and text.isdigit() and len(text) <= len(str(VERSION_MAX))):
-        raise invalid(f"version of {text!r:.80}: give a whole number")
+        raise invalid(f"invalid version {text!r:.80}: expected a whole number")
     return {"event_name": call.path["name"], "version": int(text)}
 
 

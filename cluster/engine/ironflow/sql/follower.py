@@ -73,7 +73,7 @@ class Follower:
     def spoil(self, store: Store) -> None:
         """Has this store built again, unless it is gone already."""
         if store is self.store and not self._is_spoilt:
-            _logger.warning("the store of the SQL projection %r is built again", self._name)
+            _logger.warning("rebuilding the database of the SQL projection %r", self._name)
             self._is_spoilt = True
             self._is_asked.set()
 
@@ -97,8 +97,10 @@ class Follower:
         except (FloError, OSError) as error:
             self.error, self.is_mistaken = str(error), False
         except Exception:
-            _logger.exception("the store of the SQL projection %r has failed", self._name)
-            self.error, self.is_mistaken = "an internal error: the node's log has more", False
+            _logger.exception(
+                "unexpected error in the database of the SQL projection %r", self._name
+            )
+            self.error, self.is_mistaken = "internal error: see the node's log for details", False
         finally:
             try:
                 await self._close()
@@ -154,16 +156,19 @@ class Follower:
         self._retry_at = monotonic() + _RETRIES.pause_s(self._failures)
         self.is_mistaken = isinstance(error, SqlError | TimeoutError)
         if isinstance(error, TimeoutError):
-            self.error = f"a handler has not ended within {_STUCK_S:g} s"
+            self.error = f"a SQL event handler has not ended within {_STUCK_S:g} s"
         elif isinstance(error, SqlError):
             self.error = str(error)
         elif isinstance(error, MemoryError):
-            self.error = "other SQL has taken this node's memory"
+            self.error = "other SQL statements have used up this node's SQL memory"
         elif code_of(error) == sqlite3.SQLITE_FULL:
-            self.error = f"the disk is full, or the store has {files.STORE_BYTES_MAX} bytes"
+            self.error = (
+                "the disk is full, or the projection's database has reached its limit of "
+                f"{files.STORE_BYTES_MAX} bytes"
+            )
         else:
             reason = error.strerror if isinstance(error, OSError) else error
-            self.error = f"this node cannot write its store: {reason}"
+            self.error = f"this node cannot write the projection's database: {reason}"
             _logger.warning(
                 "the SQL projection %r cannot write %s: %s", self._name, self._path, error
             )

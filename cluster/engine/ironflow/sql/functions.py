@@ -82,7 +82,7 @@ def _replace(*given: Value) -> Value:
     if not old:
         return whole
     if len(whole) + whole.count(old) * (len(new) - len(old)) > VALUE_BYTES_MAX:
-        raise SqlError(f"replace() would give more than {VALUE_BYTES_MAX} bytes")
+        raise SqlError(f"the result of replace() would have more than {VALUE_BYTES_MAX} bytes")
     return whole.replace(old, new)
 
 

@@ -49,7 +49,10 @@ class Program:
         with about("table_sql"):
             self._schema = _statements(definition.table_sql, ("CREATE",))
             if len(self._schema) > SCHEMA_STATEMENTS_MAX:
-                raise SqlError(f"give at most {SCHEMA_STATEMENTS_MAX} statements")
+                raise SqlError(
+                    f"too many SQL statements: at most {SCHEMA_STATEMENTS_MAX} statements are "
+                    "allowed"
+                )
         given = definition.handlers or {}
         if len(given) > HANDLERS_MAX:
             raise SqlError(f"event_handlers has {len(given)} items: at most {HANDLERS_MAX}")
@@ -74,7 +77,10 @@ class Program:
                     if not re.fullmatch(r'"[^"]*"|`[^`]*`|\[[^]]*]', default):
                         box.run(f"EXPLAIN SELECT {default}").close()
             if not box.db.execute(f"PRAGMA main.table_info({self.table})").fetchall():
-                raise SqlError(f"it must create the table {self.table}, which queries read")
+                raise SqlError(
+                    f"the SQL must create the table {self.table}, which queries of the projection "
+                    "read"
+                )
         for pattern, statements in self._handlers.items():
             with about(f"the handler of {pattern!r}"), box.confined(CHANGE, _CHECK_S):
                 for sql, sources in statements:

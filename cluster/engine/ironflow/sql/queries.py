@@ -32,9 +32,9 @@ def query_of(request: Message) -> Query:
     """Raises SqlError."""
     limit, offset = request.get("limit") or ROWS, request.get("offset", 0)
     if not 0 < limit <= ROWS_MAX:
-        raise SqlError(f"limit of {limit}: give 1 to {ROWS_MAX}, and page with offset")
+        raise SqlError(f"invalid limit {limit}: use 1 to {ROWS_MAX}, and page with offset")
     if offset < 0:
-        raise SqlError(f"offset of {offset}: give 0 or more")
+        raise SqlError(f"invalid offset {offset}: expected 0 or more")
     with about("where"):
         where = clause_of(request.get("where", ""))
     with about("order_by"):
@@ -73,8 +73,8 @@ def _read(box: Sandbox, table: str, query: Query) -> Message:
                 size += len("".join(texts).encode())
                 if size > ANSWER_BYTES_MAX or len(rows) * len(names) > VALUES_MAX:
                     raise SqlError(
-                        f"an answer has room for {ANSWER_BYTES_MAX} bytes and {VALUES_MAX} values:"
-                        f" give a limit below {len(rows)}, and page with offset"
+                        f"the query result exceeds {ANSWER_BYTES_MAX} bytes or {VALUES_MAX} "
+                        f"values: use a limit below {len(rows)}, and page with offset"
                     )
         total = query.offset + len(rows)
         if len(rows) == query.limit or (query.offset and not rows):

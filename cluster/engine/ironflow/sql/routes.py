@@ -28,7 +28,9 @@ async def _create(call: Call, request: Message) -> Message:
     if stored is None or stored.definition.mode == SQL:
         stored = await projections.define(definition)
     if stored.definition.mode != SQL:
-        message = f"a worker runs a projection named {name!r}: delete it, or choose another name"
+        message = (
+            f"a non-SQL projection named {name!r} already exists: delete it, or choose another name"
+        )
         raise ApiError("already_exists", message)
     await stores.progress(call.gateway, stored)
     return {"name": name, "status": "created"}

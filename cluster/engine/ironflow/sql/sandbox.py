@@ -32,7 +32,9 @@ _LIMITS = {
     sqlite3.SQLITE_LIMIT_ATTACHED: 0,
 }
 _STEPS_PER_LOOK = 10_000
-_NO_MEMORY = "it needs more memory than the node has left for SQL: add an index, or do less"
+_NO_MEMORY = (
+    "the statement needs more memory than the node has left for SQL: add an index, or simplify it"
+)
 _OF_JSON = ("json_each", "json_tree")
 _OF_SCHEMA = ("sqlite_master", "sqlite_sequence")
 _INTERNAL = ("sqlite_", "pragma_", "dbstat", "flo_")
@@ -115,7 +117,9 @@ class Sandbox:
             if code_of(error) in _OF_DISK:
                 raise
             if self._must_end():
-                self._objection = f"it takes more than {seconds:g} s: add an index, or do less"
+                self._objection = (
+                    f"the statement takes more than {seconds:g} s: add an index, or simplify it"
+                )
             raise SqlError(self._objection or str(error) or _NO_MEMORY) from None
         finally:
             self.db.set_authorizer(None)
@@ -128,7 +132,7 @@ class Sandbox:
     def run(self, sql: str, values: Sequence[Value] = ()) -> sqlite3.Cursor:
         self._calls, self._objection = 0, ""
         if self.is_interrupted:
-            raise SqlError("it was interrupted")
+            raise SqlError("the SQL statement was interrupted")
         return self.db.execute(sql, values)
 
     def _connect(self, uri: str) -> sqlite3.Connection:
@@ -156,7 +160,7 @@ class Sandbox:
         if action == sqlite3.SQLITE_FUNCTION:
             self._calls += 1
             if self._calls > CALLS_MAX:
-                return f"a statement may call functions at up to {CALLS_MAX} places"
+                return f"a SQL statement may contain at most {CALLS_MAX} function calls"
             return "" if second in functions.ALLOWED else f"the function {second}() is not allowed"
         table = second if action == sqlite3.SQLITE_CREATE_INDEX else first
         if self._actions == DEFINE and (table in _OF_SCHEMA or action == sqlite3.SQLITE_REINDEX):
@@ -167,8 +171,8 @@ class Sandbox:
                 return ""
         elif action not in self._actions:
             return (
-                "not authorized: a projection has only plain tables and indexes, which only its"
-                " handlers change"
+                "not authorized: a projection may contain only plain tables and indexes, and "
+                "only its event handlers may change them"
             )
         if table and not table.startswith(PREFIX):
             return f"the table {table!r:.80} is not allowed: use names that begin with {PREFIX}"

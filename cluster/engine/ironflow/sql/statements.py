@@ -63,14 +63,19 @@ def statements_of(text: str, verbs: tuple[str, ...]) -> list[Statement]:
             found[-1].append(token)
     for tokens in list(filter(None, found)) or [[""]]:
         if tokens[0].upper() not in verbs:
-            raise SqlError(f"a statement begins with {tokens[0]!r:.40}: use {', '.join(verbs)}")
+            raise SqlError(
+                f"a SQL statement that begins with {tokens[0]!r:.40} is not allowed: use "
+                f"{', '.join(verbs)}"
+            )
     return [_statement(tokens) for tokens in found if tokens]
 
 
 def clause_of(text: str) -> str:
     """A part of a query that cannot reach beyond its place."""
     if len(text) > CLAUSE_CHARACTERS_MAX:
-        raise SqlError(f"it has {len(text)} characters: at most {CLAUSE_CHARACTERS_MAX}")
+        raise SqlError(
+            f"the SQL clause has {len(text)} characters: at most {CLAUSE_CHARACTERS_MAX}"
+        )
     tokens, depth = _tokens(text), 0
     for token in tokens:
         depth += (token == "(") - (token == ")")
@@ -78,11 +83,11 @@ def clause_of(text: str) -> str:
             break
         if token[0] in _MARKS or token.upper() in (";", "SELECT", "VALUES"):
             raise SqlError(
-                f"{token!r:.40} is not allowed: give expressions over the table's columns, without"
-                " subqueries or parameters"
+                f"{token!r:.40} is not allowed: use expressions over the table's columns, without "
+                "subqueries or parameters"
             )
     if depth:
-        raise SqlError("its parentheses do not match")
+        raise SqlError("the SQL clause has unbalanced parentheses")
     words = [each for each in range(len(tokens)) if tokens[each] != " "]
     tokens.append(" ")
     for like, pattern, after in zip(words, words[1:], [*words[2:], -1], strict=False):
@@ -118,7 +123,7 @@ def _source_of(parameter: str) -> Source:
         return _FIELDS[first]
     if first not in ("data", "metadata"):
         known = ", ".join(f":{name}" for name in ("data.<field>", "metadata.<field>", *_FIELDS))
-        raise SqlError(f"{parameter!r:.80} is no value of an event: use {known}")
+        raise SqlError(f"unknown event parameter {parameter!r:.80}: use {known}")
 
     def source(event: Event) -> object:
         value = getattr(event, first)

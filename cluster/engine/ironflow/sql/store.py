@@ -136,7 +136,7 @@ class Store:
         are kept, so that every node stops at the same rows."""
         disk = os.statvfs(self.path.parents[2])  # The data directory: the others may be gone.
         if (room := disk.f_bavail * disk.f_frsize - FREE_BYTES_MIN) < 0:
-            raise OSError(errno.ENOSPC, f"its disk has less than {FREE_BYTES_MIN} bytes free")
+            raise OSError(errno.ENOSPC, f"the disk has less than {FREE_BYTES_MIN} bytes free")
         box, until, count = self.box, monotonic() + _TURN_S, 0
         # One event may write gigabytes, and a new page is in the journal and then in the file.
         (pages,) = box.db.execute("PRAGMA page_count").fetchone()

@@ -83,7 +83,7 @@ class Stores:
         while True:
             stored = await projections.get(name)
             if stored.definition.mode != SQL:
-                message = f"{name!r} is no SQL projection: read its state with GetProjection"
+                message = f"{name!r} is not a SQL projection: read its state with GetProjection"
                 raise ApiError("failed_precondition", message)
             try:
                 async with (
@@ -112,17 +112,19 @@ class Stores:
         try:
             return await self._readers.run(read, box, _STUCK_S)
         except TimeoutError:
-            raise SqlError(f"the query has not ended within {_STUCK_S:g} s: do less") from None
+            raise SqlError(f"the query has not ended within {_STUCK_S:g} s: simplify it") from None
         except MemoryError:
-            raise ApiError("unavailable", "other SQL has taken the memory: try again") from None
+            raise ApiError(
+                "unavailable", "other SQL statements have used up this node's SQL memory: try again"
+            ) from None
 
     async def _behind(self, projections: Projections, stored: Stored) -> ApiError:
         position, _ = await self.progress(projections.gateway, stored)
         left, total = await projections.log.count(position), await projections.log.info()
         return ApiError(
             "unavailable",
-            f"this node still builds the table of {stored.definition.name!r}: {left} of"
-            f" {total.record_count} events are left. Try again later",
+            f"this node is still building the table of {stored.definition.name!r}: {left} of "
+            f"{total.record_count} events are left. Try again later",
         )
 
     @asynccontextmanager

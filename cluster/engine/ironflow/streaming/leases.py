@@ -136,7 +136,11 @@ class Seats:
             elif held.ticks > (TAKE_LEASE_MS / 1000 / TICK_S if held.is_whole else 1):
                 over.append(job_id)
         for job_id in over:
-            self._cancel(job_id, "some of its messages may be lost: it starts again")
+            self._cancel(
+                job_id,
+                "some of the worker's messages for this job may be lost, so the job will be "
+                "restarted",
+            )
         self._lapse(over)
         # Each partition by itself, so that one without a majority ends no lease in another.
         for partition in groups.keys() - self._renewing:
@@ -146,7 +150,9 @@ class Seats:
     def _find(self, job_id: str, *, is_whole: bool) -> Held:
         if job_id not in self._held:
             if (job := job_named(job_id)) is None:
-                raise invalid(f"{job_id!r:.80} is no job id: send the one that the job has")
+                raise invalid(
+                    f"{job_id!r:.80} is not a valid job id: send the id from the job assignment"
+                )
             if len(self._held) >= 2 * SEATS_MAX:
                 raise invalid(f"a worker runs at most {SEATS_MAX} jobs at once")
             self._held[job_id] = Held(self._call.gateway, self._feed, job, is_whole=is_whole)
@@ -176,7 +182,7 @@ class Seats:
                 if held is not None and not held.has_ended:
                     self._lose(jobs[job], held)
         except FloError as error:
-            _logger.debug("partition %d renews no leases: %s", partition, error)
+            _logger.debug("cannot renew job leases in partition %d: %s", partition, error)
         finally:
             self._renewing.discard(partition)
 
@@ -188,7 +194,7 @@ class Seats:
                     self._unstored_bytes -= size
                     self._changed.set()
         except (ApiError, FloError, TimeoutError) as error:
-            _logger.debug("a report of the job %s is not stored: %s", job_id, error)
+            _logger.debug("cannot store a worker's report for job %s: %s", job_id, error)
         else:
             held.is_storing = False
         finally:
@@ -200,5 +206,7 @@ class Seats:
     def _lose(self, job_id: str, held: Held) -> None:
         if self._held.get(job_id) is held:
             if not held.has_ended:
-                self._cancel(job_id, "the run has ended, was paused, or has gone to another worker")
+                self._cancel(
+                    job_id, "the run has ended, was paused, or was reassigned to another worker"
+                )
             self._drop(job_id)

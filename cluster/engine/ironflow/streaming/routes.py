@@ -15,7 +15,10 @@ async def connect(call: Call, requests: AsyncIterator[Message]) -> AsyncGenerato
         async with asyncio.timeout(REGISTER_S):
             first = await anext(requests, Message())
     except TimeoutError:
-        raise ApiError("deadline_exceeded", f"send register within {REGISTER_S} s") from None
+        raise ApiError(
+            "deadline_exceeded",
+            f"the worker did not send its register message within {REGISTER_S} s",
+        ) from None
     if "register" not in first:
         raise invalid("the first message of a worker must be register")
     async with aclosing(Session(call, first["register"]).run(requests)) as replies:

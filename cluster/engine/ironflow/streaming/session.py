@@ -101,7 +101,10 @@ class Session:
 
     def _hear(self, kind: str, message: Message) -> None:
         if kind == "register":
-            raise invalid("the worker has registered already: open another stream for another one")
+            raise invalid(
+                "the worker has registered already on this stream: open a separate stream for "
+                "each worker"
+            )
         if kind == "heartbeat":
             self._beat(message.get("jobs", []))
             return
@@ -146,8 +149,8 @@ class Session:
     def _give(self, job: Message) -> None:
         if not self._feed.dialect.streams_plain_values and (what := forms.plain_value_in(job)):
             why = (
-                f"{what} is no object, so createStreamingWorker of @ironflow/node would lose it."
-                " Serve the function with createWorker"
+                f"{what} is not a JSON object, so createStreamingWorker of @ironflow/node would "
+                "lose it. Serve the function with createWorker"
             )
             self._seats.fail(job["job_id"], why, ticket_of(job["job_id"], job["lease_token"]))
             return

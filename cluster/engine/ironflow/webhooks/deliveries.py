@@ -77,7 +77,11 @@ class Recorder:
                 self._limited.add((namespace, stream))
             await gateway.write(StreamAppend(namespace, stream, (item,)), slot)
         except FloError as error:
-            _logger.warning("a delivery to %s is not logged: %s", source.id_in(gateway), error)
+            _logger.warning(
+                "cannot record a delivery to the webhook source %s: %s",
+                source.id_in(gateway),
+                error,
+            )
 
 
 def shown(post: Post, scheme: Scheme) -> Message:

@@ -20,9 +20,14 @@ def created(request: Message, now_ms: int) -> Source:
     """Still without secret and token. Raises ApiError and ValidationError."""
     prefix = request.get("event_prefix", "")
     if not prefix.strip(".") or len(prefix.encode()) > PREFIX_BYTES_MAX:
-        raise invalid(f'give an event_prefix of 1 to {PREFIX_BYTES_MAX} bytes, such as "stripe"')
+        raise invalid(
+            f"a webhook source needs an event_prefix of 1 to {PREFIX_BYTES_MAX} bytes, such as "
+            '"stripe"'
+        )
     if not request.get("name"):
-        raise invalid("give the source a name; @ironflow/node sends one from version 0.29 on")
+        raise invalid(
+            "a webhook source needs a name; @ironflow/node sends one from version 0.29 on"
+        )
     return updated(request, Source(token_hex(16), event_name(prefix), now_ms, now_ms))
 
 
@@ -30,9 +35,9 @@ def updated(request: Message, old: Source) -> Source:
     """Name and metadata are replaced; the rest stays unless it is given. Raises ApiError."""
     name, metadata = request.get("name", ""), request.get("metadata") or None
     if not name.strip() or len(name.encode()) > TEXT_BYTES_MAX:
-        raise invalid(f"give the source a name of 1 to {TEXT_BYTES_MAX} bytes")
+        raise invalid(f"a webhook source needs a name of 1 to {TEXT_BYTES_MAX} bytes")
     if (size := len(dump(metadata))) > METADATA_BYTES_MAX:
-        raise invalid(f"metadata of {size} bytes: at most {METADATA_BYTES_MAX}")
+        raise invalid(f"metadata has {size} bytes: at most {METADATA_BYTES_MAX} are allowed")
     version = request.get("schema_version") or old.schema_version
     new = old._replace(
         name=name, metadata=metadata, schema_version=within("schema_version", version, 1, U32_MAX)
@@ -44,8 +49,8 @@ def with_secret(request: Message, sealed: str, now_ms: int, old: Source) -> Sour
     """Raises ApiError and ValidationError."""
     if not old.scheme.signature_header:
         raise invalid(
-            "a verify_secret needs the header that has the signature: give the source a"
-            " verify_header, or a verify_config with a signature_header"
+            "verify_secret needs the header that carries the signature: set verify_header, or "
+            "verify_config.signature_header"
         )
     return without_secret(request, now_ms, old)._replace(secret=sealed)
 

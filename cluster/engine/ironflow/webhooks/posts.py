@@ -50,7 +50,10 @@ class Post(NamedTuple):
 def check_path(what: str, path: str) -> None:
     """Raises ApiError."""
     if path and not _PATH.fullmatch(path):
-        raise invalid(f'{what} of {path!r:.80}: give one like "header:X-Event" or "body:data.id"')
+        raise invalid(
+            f'invalid {what} {path!r:.80}: expected a path such as "header:X-Event" or '
+            '"body:data.id"'
+        )
 
 
 def _data_of(kind: str, body: bytes) -> object:
@@ -64,8 +67,8 @@ def _data_of(kind: str, body: bytes) -> object:
         return _form(body)
     raise ApiError(
         "invalid_argument",
-        f"the body is neither JSON nor a form, and has the type {kind!r:.80}: let the provider send"
-        f" application/json or {_FORM}",
+        f"the webhook body is neither JSON nor a form (content type {kind!r:.80}): configure the "
+        f"provider to send application/json or {_FORM}",
         status=415,
     )
 
@@ -76,7 +79,9 @@ def _form(body: bytes) -> object:
             body.decode(), keep_blank_values=True, errors="strict", max_num_fields=FORM_FIELDS_MAX
         )
     except UnicodeDecodeError:
-        raise invalid("the form is no UTF-8: let the provider encode it as that") from None
+        raise invalid(
+            "the form data is not valid UTF-8: configure the webhook provider to send UTF-8"
+        ) from None
     except ValueError:
         raise invalid(f"the form has more than {FORM_FIELDS_MAX} fields: send JSON") from None
     if list(fields) == ["payload"] and len(fields["payload"]) == 1:  # As GitHub and Slack send it.

@@ -70,7 +70,10 @@ async def _update(call: Call, request: Message) -> Message:
 async def _rotate_secret(call: Call, request: Message) -> Message:
     gateway = call.gateway
     if not request.get("verify_secret"):
-        raise invalid("give a verify_secret; DisableWebhookSignatureVerification removes it")
+        raise invalid(
+            "verify_secret is required; to remove the secret, call "
+            "DisableWebhookSignatureVerification"
+        )
     source = await sources.find(gateway, request.get("id", ""))
     sealed = await sources.seal(gateway, source, request["verify_secret"])
     edit = partial(edits.with_secret, request, sealed, gateway.now_ms())
@@ -100,7 +103,7 @@ async def _delete(call: Call, request: Message) -> Message:
 async def _try_config(call: Call, request: Message) -> Message:
     scheme = Scheme.checked(request.get("verify_config", {}))
     if not scheme.signature_header:
-        raise invalid("give a verify_config with a signature_header")
+        raise invalid("verify_config with a signature_header is required")
     headers = {name.lower(): value for name, value in request.get("headers", {}).items()}
     body = request.get("body", "").encode()
     within("the body's size", len(body), 0, ingest.BODY_BYTES_MAX)
@@ -130,7 +133,9 @@ async def _secret_to_try(call: Call, request: Message) -> bytes:
     source_id = request.get("source_id")
     source = await sources.find(call.gateway, source_id) if source_id else None
     if source is None or not source.secret:
-        raise invalid("give a verify_secret, or the source_id of a source that has one")
+        raise invalid(
+            "verify_secret is required, unless source_id names a webhook source that has one"
+        )
     secret = await sources.unseal(call.gateway, source, source.secret)
     if secret is None:
         raise sources.unreadable_secret()
@@ -140,7 +145,9 @@ async def _secret_to_try(call: Call, request: Message) -> bytes:
 async def _list_deliveries(call: Call, request: Message) -> Message:
     gateway, status, page = call.gateway, request.get("status", ""), _page(request, _DELIVERIES)
     if status and status not in deliveries.STATUSES:
-        raise invalid(f"status of {status!r:.80}: give one of {', '.join(deliveries.STATUSES)}")
+        raise invalid(
+            f"invalid status {status!r:.80}: expected one of {', '.join(deliveries.STATUSES)}"
+        )
     source_id = request.get("source_id")
     of = [await sources.find(gateway, source_id)] if source_id else await sources.listing(gateway)
     found, total = await deliveries.listing(gateway, of, status, page)

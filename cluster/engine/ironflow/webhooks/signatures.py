@@ -40,18 +40,27 @@ class Scheme(NamedTuple):
         """Raises ApiError."""
         for name, value in config.items():
             if isinstance(value, str) and len(value.encode()) > TEXT_BYTES_MAX:
-                raise invalid(f"{name} of {len(value.encode())} bytes: at most {TEXT_BYTES_MAX}")
+                raise invalid(
+                    f"{name} has {len(value.encode())} bytes: at most {TEXT_BYTES_MAX} are allowed"
+                )
         scheme = cls(**{name: value for name, value in config.items() if value})
         algorithm = "hmac-" + scheme.algorithm.lower().removeprefix("hmac-")
         if algorithm not in _ALGORITHMS:
-            raise invalid(f"the algorithm {scheme.algorithm!r}: give {' or '.join(_ALGORITHMS)}")
+            raise invalid(
+                f"unsupported signature algorithm {scheme.algorithm!r}: expected "
+                f"{' or '.join(_ALGORITHMS)}"
+            )
         if scheme.encoding not in _ENCODINGS:
-            raise invalid(f"encoding of {scheme.encoding!r}: give {' or '.join(_ENCODINGS)}")
+            raise invalid(
+                f"invalid encoding {scheme.encoding!r}: expected {' or '.join(_ENCODINGS)}"
+            )
         for header in (scheme.signature_header, scheme.timestamp_header):
             if header and not re.fullmatch(HEADER_NAME, header):
-                raise invalid(f"{header!r} is no name of a header: give one like X-Signature")
+                raise invalid(
+                    f"{header!r} is not a valid header name: expected a name such as X-Signature"
+                )
         if scheme.kv_delimiter and scheme.kv_delimiter == scheme.entry_separator:
-            raise invalid("kv_delimiter is the same as entry_separator: give two that differ")
+            raise invalid("kv_delimiter must not be the same as entry_separator")
         check_path("event_name_path", scheme.event_name_path)
         check_path("dedup_id_path", scheme.dedup_id_path)
         _check_template(scheme)
@@ -111,7 +120,7 @@ class Scheme(NamedTuple):
     def _lateness(self, stamp: str, now_ms: int) -> str | None:
         found = _UNIX_TIME.fullmatch(stamp)
         if found is None:
-            return f"the timestamp {stamp!r:.40} is no unix time"
+            return f"the timestamp {stamp!r:.40} is not a Unix time"
         off_s = abs(now_ms - int(stamp) * (1 if found[1] else 1000)) // 1000
         if off_s > self.tolerance_seconds:
             return f"the timestamp is {off_s} s off: the tolerance is {self.tolerance_seconds} s"
@@ -132,15 +141,18 @@ def _check_template(scheme: Scheme) -> None:
     places = _PLACE.findall(scheme.signing_template)
     if "{body}" not in places or len(set(places) & set(_PLACES)) < len(places):
         raise invalid(
-            f"signing_template of {scheme.signing_template!r}: it needs {{body}}, and may have"
-            " {ts} and {id}, each once"
+            f"invalid signing_template {scheme.signing_template!r}: it needs {{body}}, and may "
+            f"contain {{ts}} and {{id}}, each once"
         )
     if scheme.timestamp_key and not scheme.kv_delimiter:
         raise invalid('timestamp_key needs a kv_delimiter, such as "="')
     if "{ts}" in places and not (scheme.timestamp_header or scheme.timestamp_key):
-        raise invalid("signing_template has {ts}: give timestamp_header or timestamp_key")
+        raise invalid("signing_template contains {ts}: set timestamp_header or timestamp_key")
     if scheme.tolerance_seconds < 0:
-        raise invalid(f"tolerance_seconds of {scheme.tolerance_seconds}: give 0 for none, or more")
+        raise invalid(
+            f"invalid tolerance_seconds {scheme.tolerance_seconds}: expected a positive number, "
+            "or 0 to disable the check"
+        )
     if scheme.tolerance_seconds and "{ts}" not in places:
         raise invalid(
             "tolerance_seconds needs {ts} in signing_template, as anybody can change a timestamp"

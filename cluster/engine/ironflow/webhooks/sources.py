@@ -108,7 +108,10 @@ async def add(gateway: Gateway, source: Source) -> None:
     while True:
         guard = await system.get(gateway, slot, _CREATIONS)
         if len(await system.scan(gateway, slot, _PREFIX)) >= SOURCES_MAX:
-            message = f"an environment has room for {SOURCES_MAX} webhook sources: delete one"
+            message = (
+                f"the environment has reached its limit of {SOURCES_MAX} webhook sources: delete "
+                "one"
+            )
             raise ApiError("failed_precondition", message)
         if await _commit(gateway, {_CREATIONS: guard.version if guard else 0}, *writes):
             return
@@ -138,7 +141,10 @@ async def remove(gateway: Gateway, source_id: str) -> None:
 async def seal(gateway: Gateway, source: Source, secret: str) -> str:
     """Raises ApiError."""
     if len(secret.encode()) > SECRET_BYTES_MAX:
-        raise invalid(f"verify_secret of {len(secret.encode())} bytes: at most {SECRET_BYTES_MAX}")
+        raise invalid(
+            f"verify_secret has {len(secret.encode())} bytes: at most {SECRET_BYTES_MAX} are "
+            "allowed"
+        )
     body = SecretSeal(ENGINE, _sealed_name(gateway, source), secret.encode())
     sealed: SecretBytes = await gateway.ask(body, gateway.home(WEBHOOKS))
     return b64encode(sealed.data).decode()
@@ -157,8 +163,9 @@ async def unseal(gateway: Gateway, source: Source, sealed: str) -> bytes | None:
 def unreadable_secret() -> ApiError:
     return ApiError(
         "unavailable",
-        "the node cannot decrypt the source's signing secret: give it the key under which that was"
-        " set, with --encryption-key-file, or set the secret again with RotateWebhookSecret",
+        "the node cannot decrypt the webhook source's signing secret: start it with the "
+        "--encryption-key-file that encrypted the secret, or set the secret again with "
+        "RotateWebhookSecret",
     )
 
 
@@ -181,7 +188,7 @@ def _write(source: Source) -> SystemChange:
 
 async def _read(gateway: Gateway, source_id: str) -> tuple[Source, int]:
     if not source_id:
-        raise invalid("give the id of a webhook source")
+        raise invalid("the webhook source id is required")
     found = _ID.fullmatch(source_id)
     if found and found[2].encode() == gateway.namespace:
         row = await system.get(gateway, gateway.home(WEBHOOKS), _PREFIX + found[1].encode())
