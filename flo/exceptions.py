@@ -22,11 +22,12 @@ import re
 from typing import ClassVar, Literal, TypeAlias, TypeVar
 
 from flo.types import TABLE_HASH, VERSION, Ran, Reason, StatusCode
+from flo.wire.phrases import STEP_FAILED
 
 Outcome: TypeAlias = Literal["not_applied", "unknown"]
 
 _WORD_BREAK = re.compile(r"(?<=[a-z])(?=[A-Z])")
-_ERROR_TYPE = re.compile(r"(?:StepError: .*? failed: )*+(\w+)(?:: |\Z)")
+_ERROR_TYPE = re.compile(rf"(?:StepError: .*?{STEP_FAILED})*+(\w+)(?:: |\Z)")
 
 _E = TypeVar("_E", bound="FloError")
 
@@ -42,6 +43,8 @@ class FloError(Exception):
 
     retryable: bool = False
     outcome: Outcome = "not_applied"
+    _operation: str = ""  # The refused operation, such as "kv.put".
+    _connect_errors: tuple[type[OSError], ...] = ()  # Why each address could not be used.
 
     def __init__(
         self, *args: object, outcome: Outcome | None = None, retryable: bool | None = None
@@ -98,7 +101,7 @@ class StepError(FloError):
     outcome: Outcome = "unknown"
 
     def __init__(self, step: str, error: str = "") -> None:
-        super().__init__(f"{step} failed: {error}")
+        super().__init__(f"{step}{STEP_FAILED}{error}")
         self.step = step
         self.error = error
         named = _ERROR_TYPE.match(error)

@@ -18,6 +18,7 @@ from flo.cli.common.connecting import run_with_client
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.settings import Settings
 from flo.exceptions import FloError, UnauthorizedError
+from flo.wire.phrases import PERMISSION_NEEDED
 
 NAMESPACE = "flo-bench"
 _LEADERS_S = 30
@@ -145,7 +146,7 @@ class UsersCluster:
         try:
             await client.kv.delete(self._prefix)
         except UnauthorizedError as error:
-            if "needs the right" not in str(error):
+            if PERMISSION_NEEDED not in str(error):
                 raise
             raise click.UsageError(
                 f"{error}: give a key that may write, and name its namespace with --namespace"

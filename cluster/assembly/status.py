@@ -149,7 +149,7 @@ class NodeDescription:
                     if self._reports.of(member.node_id) is not None
                 ],
                 "releases_differ_s": self._reports.releases_differ_s(self._version),
-                "findings": [each.document() for each in self.findings],
+                "findings": [each.status_document() for each in self.findings],
                 "vitals": vitals.document(),
                 "last_backup": vitals.last_backup(),
             }

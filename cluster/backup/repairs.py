@@ -7,7 +7,6 @@ stay until the snapshot is complete, synced and verified.
 from __future__ import annotations
 
 import logging
-import re
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -16,7 +15,8 @@ from cluster.backup.set_aside import mark, read_mark, set_aside, unmark
 from cluster.findings.partitions import AWAITS_COPY, awaits_copy
 from cluster.storage.files import SyncFailed
 from cluster.storage.snapshots import SnapshotInfo
-from cluster.upkeep.compaction import DAMAGED, REBUILDING
+from cluster.upkeep.compaction import REBUILDING
+from cluster.util.failure import DAMAGED
 from flo.wire.messages.backup import SnapshotRead, SnapshotTake
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Reason, Refusal
@@ -45,12 +45,6 @@ _RETRY_S: Final = 1.0
 _BACKOFF_MAX_S: Final = 300.0
 _PIECES_IN_FLIGHT: Final = 8
 _REFUSALS_MAX: Final = 3
-_BY_HAND: Final = re.compile(r"; remove this replica's state( to rebuild it)?")
-
-
-def without_advice(damage: str) -> str:
-    """For a replica that needs no operator."""
-    return _BY_HAND.sub("", damage)
 
 
 @dataclass(slots=True)
@@ -217,7 +211,7 @@ class Repairs:
             why = partition.broken
             if why is not None and why.startswith(DAMAGED) and self.has_peers(number):
                 logger.warning("partition %d: %s", number, AWAITS_COPY)
-                partition.broken = why = f"{AWAITS_COPY}. {without_advice(why)}"
+                partition.broken = why = f"{AWAITS_COPY}. {why}"
             if awaits_copy(why) and self._download is None:
                 self._begin(number, partition)
         if self._download is not None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.backup.node_calls import refused
-from cluster.backup.repairs import without_advice
 from cluster.comparison.coordinator import DIGEST, VERDICT, Verdict
 from cluster.comparison.ranges import END, LATE, Range, RangeDigest, RangeDigests, no_digest
 from cluster.upkeep.compaction import INSTALLING
@@ -83,7 +82,7 @@ class Participant:
         instance = self._instance_of(partition)
 
         def done(digest: RangeDigest) -> None:
-            detail = without_advice(digest.detail.decode(errors="ignore")).encode()
+            detail = digest.detail.decode(errors="ignore").encode()  # It may end mid-character.
             tell((0, self.release, instance, tuple(digest._replace(detail=detail))))
 
         if repair := self._repairs.progress_of(partition):

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from cluster.backup.repairs import without_advice
 from cluster.comparison.coordinator import Comparison
 from cluster.comparison.participant import NEEDS, TEXT, U16, U64
 from cluster.gate.refusals import out_of_range
@@ -159,7 +158,7 @@ class Comparisons:
         is_alone = self._topology.groups.get(number) == (own,)
         if partition is None or not is_alone or not self._compaction.cannot_rebuild(number):
             return _NO_LEADER
-        detail = without_advice(partition.damage).encode()[: wire.DETAIL_BYTES_MAX]
+        detail = partition.damage.encode()[: wire.DETAIL_BYTES_MAX]
         result = wire.ReplicaResult(own, wire.DAMAGED, detail)
         return wire.ReplicasCompared(wire.FINISHED, replicas=(result,))
 

@@ -9,6 +9,7 @@ from cluster.doors.http.heads import problem
 from cluster.doors.protocols import HTTP, RESP, likely_protocol_of
 from cluster.gate.refusals import malformed
 from flo.wire.messages.access import Auth
+from flo.wire.phrases import TLS_ONLY
 from flo.wire.status import Ran, Reason, Refusal, Status
 
 FLO_ALONE: Final = (
@@ -19,7 +20,7 @@ FLO_ALONE: Final = (
 
 def needs_tls(start: bytes) -> bytes:
     """For a plain client at the address with TLS, by the start of what it has sent."""
-    protocol, text = likely_protocol_of(start), "this address speaks TLS alone: connect with"
+    protocol, text = likely_protocol_of(start), f"this address {TLS_ONLY}: connect with"
     if protocol == HTTP:
         return problem(400, "wrong_port", f"{text} https:// or wss://")
     if protocol == RESP:

@@ -41,4 +41,5 @@ def _summed(
         return []
     sentence = sentence.format(f"a {what}" if count == 1 else f"{count} {what}s")
     names = ", ".join([each[1] for each in told if each[1]])
-    return [Trouble(f"{sentence}; among the names: {names}" if names else sentence, advice)]
+    full = f"{sentence}; affected: {names}" if names else sentence
+    return [Trouble(full, advice, redacted=sentence)]

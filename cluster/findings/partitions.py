@@ -4,11 +4,12 @@ from collections.abc import Iterable
 
 from cluster.findings.cluster_view import Known, Partition
 from cluster.findings.nodes import CLOCKS_DIFFER_MS
-from cluster.findings.rows import RESTORE, Trouble, dropping, listed, span
-from cluster.util.failure import entry_in
+from cluster.findings.rows import CAUSE_HIDDEN, RESTORE, Trouble, dropping, listed, span
+from cluster.util.failure import DAMAGED, entry_in
 
 AWAITS_COPY = "its state is damaged; it gets a copy from the other replicas"
-"""Begins the reason of a replica that has stopped; the damage follows."""
+"""Begins the reason of a replica that has stopped; the damage follows. Released nodes and command
+lines match it in reports, so it must not change."""
 SALVAGE = (
     "restore a backup, or stop the nodes and save all readable data with"
     " `flo restore DIR... --salvage --data-dir NEW`"
@@ -94,10 +95,12 @@ def stopped(partition: Partition) -> Iterable[Trouble]:
     left = partition.size - sum(each.broken is not None for each in partition.replicas)
     for each in partition.all_replicas:
         if each.broken is not None:
+            sentence = f"the replica on node {each.node} has stopped"
             yield Trouble(
-                f"the replica on node {each.node} has stopped: {each.broken}",
+                f"{sentence}: {each.broken}",
                 _after_stop(partition.number, each.node, each.broken, left >= partition.majority),
                 (each.node,),
+                redacted=f"{sentence}: {CAUSE_HIDDEN}",  # The cause may quote a key.
             )
 
 
@@ -121,7 +124,7 @@ def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
     if awaits_copy(reason) and entry is None:
         return f"start all nodes; if no replica is intact, {_way_out(1)}"
     in_log = f"the log of node {node} names the file, and the commands that help"
-    is_damage = reason.startswith("CorruptState:")
+    is_damage = reason.startswith(DAMAGED)
     if entry is None or (is_damage and has_majority):
         return in_log
     if has_majority:

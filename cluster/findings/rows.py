@@ -10,6 +10,7 @@ Severity: TypeAlias = Literal["critical", "warning", "advisory"]
 `advisory`: worth knowing, and the cluster counts as healthy."""
 
 RESTORE = "make a new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup"
+CAUSE_HIDDEN = "the cause is shown only to API keys that may read all namespaces"
 _RUN = 3
 """Longer runs of numbers are written as a range."""
 _PARTS_MAX = 12
@@ -27,16 +28,26 @@ class Finding(NamedTuple):
     partitions: tuple[int, ...] = ()
     names: tuple[tuple[str, str], ...] = ()
     """What it is about, by field: the namespace, and a function, queue, group or projection."""
+    redacted: str = ""
+    """Replaces `sentence` for callers that may not read all namespaces. Required if the sentence
+    can name tenants' data and `names` has no namespace."""
 
     @property
     def is_problem(self) -> bool:
         return self.severity != "advisory"
 
     def document(self) -> dict[str, object]:
-        """For the status document, the log and the command line."""
+        """For the log and the command line."""
         fields: dict[str, object] = dict(self._asdict())
-        del fields["names"]
+        del fields["names"], fields["redacted"]
         fields.update(dict(self.names))
+        return fields
+
+    def status_document(self) -> dict[str, object]:
+        """For the status document, which is filtered by the caller's permissions."""
+        fields = self.document()
+        if self.redacted:
+            fields["redacted"] = self.redacted
         return fields
 
 
@@ -48,6 +59,7 @@ class Trouble(NamedTuple):
     nodes: tuple[int, ...] = ()
     partitions: tuple[int, ...] = ()
     names: tuple[tuple[str, str], ...] = ()
+    redacted: str = ""
 
 
 class Row(NamedTuple):
@@ -81,8 +93,12 @@ def by_partition(known: Known, look: Callable[[Partition], Iterable[Trouble]]) -
 
 def about(partitions: Sequence[int], trouble: Trouble) -> Trouble:
     """Names the partitions that have the trouble."""
-    sentence = f"{listed('partition', partitions)}: {trouble.sentence}"
-    return Trouble(sentence, trouble.advice, trouble.nodes, tuple(partitions))
+    prefix = f"{listed('partition', partitions)}: "
+    return trouble._replace(
+        sentence=prefix + trouble.sentence,
+        partitions=tuple(partitions),
+        redacted=trouble.redacted and prefix + trouble.redacted,
+    )
 
 
 def listed(what: str, numbers: Sequence[int], last: str = "and") -> str:

@@ -1,6 +1,6 @@
 """Findings about work that is not done in time: by followers, copies, leaders and engines."""
 
-from cluster.findings.cluster_view import Known, Stalled, Vitals
+from cluster.findings.cluster_view import Busy, Known, Stalled, Vitals
 from cluster.findings.rows import Trouble, about, size
 
 BEHIND_MAX = 10_000
@@ -74,21 +74,21 @@ def restarting(known: Known) -> list[Trouble]:
     return [about(sorted(numbers), trouble) for trouble, numbers in found.items()]
 
 
+def _overloaded(node: int, busy: Busy) -> Trouble:
+    sentence = (
+        f"node {node} refuses {busy.refused_per_s} requests a second, and completes"
+        f" {busy.done_per_s}"
+    )
+    full = f"{sentence}; the busiest names: {busy.names}" if busy.names else sentence
+    advice = (
+        "reduce the clients' concurrency, or spread the load over more keys, queues or streams, so"
+        " that more partitions share it"
+    )
+    return about([busy.partition], Trouble(full, advice, (node,), redacted=sentence))
+
+
 def refusing(known: Known) -> list[Trouble]:
-    found = [
-        about(
-            [busy.partition],
-            Trouble(
-                f"node {each.node} refuses {busy.refused_per_s} requests a second, and completes"
-                f" {busy.done_per_s}{f'; the busiest names: {busy.names}' if busy.names else ''}",
-                "let clients send less at a time, or spread the work over more keys, queues or"
-                " streams, so that more partitions share it",
-                (each.node,),
-            ),
-        )
-        for each in known.nodes
-        for busy in each.vitals.busy
-    ]
+    found = [_overloaded(each.node, busy) for each in known.nodes for busy in each.vitals.busy]
     return found + [
         Trouble(
             f"node {each.node} refuses writes to the partitions that it leads: its log is too long",

@@ -9,7 +9,7 @@ from bisect import bisect_left
 from time import monotonic
 from typing import Final
 
-from cluster.gate.refusals import TURNED_AWAY, is_over_limit
+from cluster.gate.refusals import is_over_limit, needs_upgrade
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import FROZEN_STATUS, Ran, Reason, Refusal, Status
 
@@ -124,8 +124,7 @@ def _reason_of(refusal: Refusal) -> str:
         return "frozen" if refusal.status == FROZEN_STATUS else "disk"
     if refusal.reason == Reason.LEADER_UNKNOWN:
         return "no_leader"
-    is_too_new = "upgrade" in refusal.message or refusal.message == TURNED_AWAY[Reason.UNKNOWN_OP]
-    return "level" if refusal.reason == Reason.UNKNOWN_OP and is_too_new else ""
+    return "level" if needs_upgrade(refusal) else ""
 
 
 class Counts:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from cluster.state.commands import GROUP_LOCKED, OVER_LIMIT, QUEUE_FULL
 from flo.wire.messages.access import RIGHT_NAMES
+from flo.wire.phrases import ALL_NAMESPACES, PERMISSION_NEEDED
 from flo.wire.status import FROZEN_STATUS, Ran, Reason, Refusal, Status
 
 if TYPE_CHECKING:
@@ -72,11 +73,13 @@ KEYS_UNKNOWN = Refusal(
 
 def forbidden(who: str, what: str, right: int, namespace: bytes | None) -> Refusal:
     """The caller is known, and lacks a right; None stands for all namespaces."""
-    where = "all namespaces"
+    where = ALL_NAMESPACES
     if namespace is not None:
         where = f"the namespace {namespace.decode(errors='replace')!r}"
     caller = f"the {who[1:-1]}" if who.startswith("(") else f"the key {who!r}"
-    return _denied(f"{what} needs the right {RIGHT_NAMES[right]} in {where}, which {caller} lacks")
+    return _denied(
+        f"{what} {PERMISSION_NEEDED} {RIGHT_NAMES[right]} in {where}, which {caller} lacks"
+    )
 
 
 # --- requests that no partition is asked for ---
@@ -105,8 +108,16 @@ def no_such_partition(partition: int, count: int) -> Refusal:
     return out_of_range(f"partition {partition}: this cluster has {count}")
 
 
+_UNSUPPORTED = "this version of Flo does not support "
+
+
 def not_served(operation: str) -> Refusal:
-    return Refusal(Reason.UNKNOWN_OP, Ran.NO, f"this version does not serve {operation}")
+    return Refusal(Reason.UNKNOWN_OP, Ran.NO, _UNSUPPORTED + operation)
+
+
+def needs_upgrade(refusal: Refusal) -> bool:
+    """Whether this node supports the operation, but the cluster's level or a peer does not."""
+    return refusal.reason == Reason.UNKNOWN_OP and not refusal.message.startswith(_UNSUPPORTED)
 
 
 def values_too_long(bytes_max: int) -> Refusal:

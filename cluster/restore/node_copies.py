@@ -18,7 +18,7 @@ from cluster.restore.replay import KEEP_EVERY_BYTES, apply_all
 from cluster.restore.salvage.losses import Lost
 from cluster.restore.salvage.nodes import salvage_best
 from cluster.restore.salvage.rebuilding import rejoin_callers
-from cluster.restore.states import States, damage_of
+from cluster.restore.states import States
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.log_marks import marked_batch
 from cluster.util.failure import Failure, described
@@ -307,11 +307,11 @@ def _damage_or_raise(states: States, copy: NodeReplica, error: Exception) -> str
     if failure is None:
         if not isinstance(error, (CorruptState, UnknownCommand)):
             raise error
-        return f"{damaged}: {damage_of(error)}"
+        return f"{damaged}: {error}"
     entry = _failing_entry(states, copy, failure)
     option = f"--stop-before {name}:{entry}"
     if isinstance(error, CorruptState):
-        return f"{damaged} at entry {entry}, which {option} drops: {damage_of(error)}"
+        return f"{damaged} at entry {entry}, which {option} drops: {error}"
     raise BackupError(
         f"entry {entry} of partition {name} in {copy.node.path} cannot be applied"
         f" ({described(error)}): use a release that can apply it, or drop it and all later entries"

@@ -9,7 +9,7 @@ from cluster.partition.replica import Replica
 from cluster.raft.configuration import FOUNDING, ReplicaId, decode_configuration
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.replay import BATCH_BYTES, check_snapshot
-from cluster.restore.states import States, damage_of
+from cluster.restore.states import States
 from cluster.state.errors import CorruptState
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.records import Entry
@@ -95,7 +95,7 @@ class NodeReplica:
                 if replica.applied_index > self.end:
                     lack = too_late
             except CorruptState as damage:
-                lack = lack if self._snapshot else f"{own} is damaged: {damage_of(damage)}"
+                lack = lack if self._snapshot else f"{own} is damaged: {damage}"
         folder = state_folder(self.node.path, self.number)
         if killed_by(folder) and self._snapshot is None:
             lack = f"the node died while it opened {folder}; to try it, delete `opening` there"

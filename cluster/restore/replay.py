@@ -9,7 +9,7 @@ from shutil import copyfile
 from tempfile import TemporaryDirectory
 
 from cluster.partition.replica import Replica
-from cluster.restore.states import States, damage_of, plain_errors
+from cluster.restore.states import States, plain_errors
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.copy_check import check_copy
 from cluster.storage.records import Entry
@@ -93,7 +93,7 @@ def check_snapshot(path: Path, advance: Advance) -> None:
     except FileNotFoundError as error:
         raise unreadable(path, error) from error
     except CorruptState as damage:
-        raise DamagedError(path, f"is a copy of a damaged state: {damage_of(damage)}") from damage
+        raise DamagedError(path, f"is a copy of a damaged state: {damage}") from damage
 
 
 def _check_mapped(path: Path, on_step: Callable[[], None]) -> None:
@@ -230,4 +230,4 @@ def _blaming(path: Path) -> Iterator[None]:
     except UnknownCommand as error:
         raise BackupError(f"{path} is damaged, or of a later release: {error}") from error
     except CorruptState as damage:
-        raise DamagedError(path, f"leads to a damaged state: {damage_of(damage)}") from damage
+        raise DamagedError(path, f"leads to a damaged state: {damage}") from damage

@@ -171,9 +171,4 @@ def plain_errors(folder: Path) -> Iterator[None]:
             raise OSError(errno.ENOSPC, "No space left on device", str(folder)) from error
         raise OSError(errno.EIO, str(cause), str(folder)) from error
     except (CorruptState, UnknownCommand) as damage:
-        raise BackupError(f"a restored state is unusable: {damage_of(damage)}") from damage
-
-
-def damage_of(error: Exception) -> str:
-    """The message without its advice for a node."""
-    return str(error).partition("; remove this replica")[0]
+        raise BackupError(f"a restored state is unusable: {damage}") from damage

@@ -4,10 +4,10 @@ enough: sessions, and the status document."""
 from __future__ import annotations
 
 import json
-import re
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
+from cluster.findings.rows import CAUSE_HIDDEN
 from cluster.gate import refusals
 from cluster.levels import ACCESS
 from cluster.state.sessions import HIDDEN_ID
@@ -22,11 +22,6 @@ if TYPE_CHECKING:
     from cluster.gate.callers import Caller
     from cluster.gate.grants import Grant
     from cluster.primitives.operation import Answer, DoneCallback
-
-_WITHHELD: Final = "a key for all namespaces is told why"
-_NAMES: Final = re.compile(r"; (?:the busiest|among the) names: .*", re.DOTALL)
-_CAUSE: Final = re.compile(r"(?<= has stopped: ).*", re.DOTALL)
-"""The parts of findings that may name keys, queues or streams."""
 
 
 class Confinement:
@@ -65,7 +60,8 @@ def _tell_status(done: DoneCallback, grant: Grant, answer: Answer) -> None:
 
 def without_names(document: bytes, grant: Grant | None = None) -> bytes:
     """A status document without the texts that may name what a namespace holds. Findings about
-    one namespace stay if the grant may read it."""
+    one namespace stay if the grant may read it. The findings are always this node's own: peers
+    report fields, never findings."""
     status: dict[str, Any] = json.loads(document)
     for node in (status, *status.get("reports", ())):
         for busy in node.get("vitals", {}).get("busy", ()):
@@ -77,13 +73,13 @@ def without_names(document: bytes, grant: Grant | None = None) -> bytes:
             node["vitals"]["affected"] = _readable(node["vitals"]["affected"], grant)
         for row in node.get("rows", ()):
             at = node["columns"].index("broken")
-            row[at] = row[at] and _WITHHELD
+            row[at] = row[at] and CAUSE_HIDDEN
     for replica in status["partitions"]:
-        replica["broken"] = replica["broken"] and _WITHHELD
+        replica["broken"] = replica["broken"] and CAUSE_HIDDEN
     if "findings" in status:
         status["findings"] = _readable(status["findings"], grant)
     for finding in status.get("findings", ()):
-        finding["sentence"] = _CAUSE.sub(_WITHHELD, _NAMES.sub("", finding["sentence"]))
+        finding["sentence"] = finding.pop("redacted", finding["sentence"])
     return json.dumps(status).encode()
 
 

@@ -24,6 +24,7 @@ from flo.wire.messages.run import Expected, Post, RunOrder, RunStart
 from flo.wire.messages.run_ids import ID_BYTES, derived_id, format_id, new_id
 from flo.wire.messages.workflow import OWN_KEY, WorkflowStart, WorkflowText
 from flo.wire.messages.workflow_terms import function_name
+from flo.wire.phrases import DISABLED
 from flo.wire.run_terms import NAME_BYTES_MAX, Order
 from flo.wire.runs.action_runs import kept_key
 from flo.wire.runs.workflow_runs import id_in, name_value, shown_id
@@ -98,7 +99,7 @@ def _disabled(workflow: bytes) -> ProtocolError:
 
 
 def _refusal_of(workflow: bytes, refusal: Refusal) -> ProtocolError:
-    is_disabled = refusal.reason is Reason.CONDITION_FAILED and " is disabled" in refusal.message
+    is_disabled = refusal.reason is Reason.CONDITION_FAILED and DISABLED.decode() in refusal.message
     return _disabled(workflow) if is_disabled else refusing(refusal)
 
 

@@ -36,6 +36,4 @@ def is_sealed(key_crc: int, stored: bytes) -> bool:
 
 def corrupt(table: Table, key: bytes, what: str) -> CorruptState:
     """The error for damage found at a key of a table."""
-    return CorruptState(
-        f"table {table.name}, key {key!r}: {what}; remove this replica's state to rebuild it"
-    )
+    return CorruptState(f"table {table.name}, key {key!r}: {what}")

@@ -215,7 +215,7 @@ class LmdbStore:
         except lmdb.MemoryError as unmapped:
             raise no_address_space(self._file) from unmapped
         except DAMAGE as error:
-            raise CorruptState(f"{path}: {error}; remove this replica's state") from error
+            raise CorruptState(f"{path}: {error}") from error
         try:
             self._check_length()
             self._length = self.used_bytes
@@ -228,7 +228,7 @@ class LmdbStore:
         except BaseException as failure:
             self._env.close()
             if isinstance(failure, DAMAGE):
-                raise CorruptState(f"{path}: {failure}; remove this replica's state") from failure
+                raise CorruptState(f"{path}: {failure}") from failure
             raise
         self._reader: _Reader | None = None
         self._pinned: list[PinnedState] = []
@@ -372,7 +372,7 @@ class LmdbStore:
             self._trust.disown()
         elif isinstance(error, DAMAGE):
             self._trust.disown()
-            raise CorruptState(f"LMDB: {error}; remove this replica's state") from error
+            raise CorruptState(f"LMDB: {error}") from error
 
     def lengthen(self) -> None:
         """Called after a commit. LMDB does not write free pages, also at the end of the file;

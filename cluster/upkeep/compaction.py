@@ -27,6 +27,7 @@ from cluster.upkeep.log_guard import LogGuard
 from cluster.upkeep.replica_host import ReplicaHost as ReplicaHost  # noqa: TC001
 from cluster.upkeep.retention import Retention
 from cluster.upkeep.space import space_of
+from cluster.util.failure import DAMAGED
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,7 +47,6 @@ _T = TypeVar("_T")
 INSTALLING = "a snapshot is being installed"
 """Reason for retiring a partition while its snapshot is installed."""
 REBUILDING = "its state was damaged and is being rebuilt"
-DAMAGED = f"{CorruptState.__name__}:"
 
 _RETRY_S = 5.0
 """Delay after a failed job, for example for lack of space."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from cluster.state.errors import CorruptState
 from cluster.storage.wal_errors import WalDamaged
+from cluster.util.failure import DAMAGED
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -116,7 +117,7 @@ class RepairAdvice:
         copy will replace its state."""
         for number, partition in partitions.items():
             if partition.broken and partition not in self._told:
-                is_of_state = partition.broken.startswith(CorruptState.__name__)
+                is_of_state = partition.broken.startswith(DAMAGED)
                 if not (is_of_state and is_replaceable is not None and is_replaceable(number)):
                     self._tell(number, partition)
 

@@ -1,10 +1,16 @@
-"""Which log entries a replica has failed at, and how the reason of a stopped replica says so."""
+"""Which log entries a replica has failed at, and the format of a stopped replica's reason.
+
+The format is `ExceptionClass: message (position)`. Released nodes and command lines parse it in
+reports, so only the message may be reworded.
+"""
 
 from __future__ import annotations
 
 import re
 from typing import Final
 
+DAMAGED: Final = "CorruptState:"
+"""Begins the reason of a replica whose state is damaged."""
 _MESSAGE_CHARS_MAX: Final = 1000
 _PLACE: Final = re.compile(r"\(while (?:applying entry (\d+)|storing entries \d+ to \d+)\)$")
 

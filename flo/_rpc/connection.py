@@ -5,7 +5,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from flo._rpc.endpoints import Endpoint
-from flo._rpc.tls import USE_TLS, handshake_problem, silent_end_advice
+from flo._rpc.tls import USE_TLS, handshake_error, silent_end_advice
 from flo._rpc.transport import Channel, Expired, Lost, LostCallback, Moved, Reply
 from flo._util.forks import forget, keep_from_children
 from flo._util.happy_eyeballs import create_connection, own_addresses, stays_on_machine
@@ -101,10 +101,10 @@ class TcpConnector:
                 connection._transport.abort()
             raise
         except OSError as error:
-            problem = None if self._tls is None else handshake_problem(error)
+            problem = None if self._tls is None else handshake_error(error)
             if problem is None:
                 raise
-            raise OSError(problem) from error
+            raise problem from error
         # A name may have other addresses too, and some systems let programs bind any address.
         if self._is_local and not stays_on_machine(transport):
             connection.close("it leaves this machine")

@@ -87,9 +87,11 @@ def refusal_error(call: Call, refusal: Refusal) -> ServerError:
     if outcome == "unknown":
         message += _CHECK_FIRST
     kind = _ERROR_OF_REASON.get(refusal.reason) or _ERROR_OF_STATUS.get(refusal.status)
-    return (kind or GenericServerError)(
+    error = (kind or GenericServerError)(
         message, status, reason=refusal.reason, ran=refusal.ran, outcome=outcome
     )
+    error._operation = call.operation
+    return error
 
 
 def _outcome_of(call: Call, refusal: Refusal) -> Outcome:

@@ -23,7 +23,6 @@ from flo.retry import RetryPolicy
 from flo.wire.messages.node import ClusterIdentity, ClusterIdentityRequest
 from flo.wire.status import Reason, Refusal
 
-OTHER_CLUSTER = "it belongs to another cluster"
 VOTE_S = 0.5
 """How long a new client waits for addresses whose answers could change its choice."""
 PROVISIONAL_S = 5.0
@@ -34,6 +33,10 @@ _ASK_AGAIN = RetryPolicy(initial_backoff_ms=20, max_backoff_ms=5_000)
 _POLL_AGAIN_S = 0.05
 
 _logger = logging.getLogger("flo")
+
+
+class OtherClusterError(OSError):
+    """The node belongs to another cluster than the client expects."""
 
 
 class IdentityConnector:
@@ -146,7 +149,7 @@ class IdentityConnector:
             channel.close("it has not told the identity of its cluster")
             raise
         if self.identity and told and told != self.identity:
-            raise OSError(self._refuse(channel, told))
+            raise OtherClusterError(self._refuse(channel, told))
         if self.identity and (told == "" or (told is None and self._is_fixed)):
             self._keep_unconfirmed(channel)
             if told is None:
@@ -200,7 +203,7 @@ class IdentityConnector:
 
     def _refuse(self, channel: Channel, told: str) -> str:
         """Closes the channel to a node of another cluster, and returns the reason."""
-        reason = f"{OTHER_CLUSTER}: its identity is {told}, not {self.identity}"
+        reason = f"it belongs to another cluster: its identity is {told}, not {self.identity}"
         if self._warned.get(channel.endpoint) != told:
             self._warned[channel.endpoint] = told
             _logger.warning("the node at %s is not used, as %s", channel.endpoint, reason)

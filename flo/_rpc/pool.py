@@ -11,6 +11,7 @@ from flo._rpc.pool_node import (
     PING,
     REFUSED_PAUSE_S,
     PoolNode,
+    connection_error,
     expect_answer,
     health_of,
     refusal_among,
@@ -126,9 +127,10 @@ class Pool:
                     raise refused.error
         self._connect_timeout_s = CONNECT_TIMEOUT_S
         if not self._ready:
-            raise ConnectionFailedError(
+            raise connection_error(
+                self._nodes.values(),
                 f"no node could be reached: {self.describe_failures()}. Check the addresses, and"
-                " that the nodes run"
+                " that the nodes run",
             )
 
     def set_known(self, addresses: Iterable[Endpoint]) -> None:
@@ -205,9 +207,10 @@ class Pool:
             raise refused.error
         channel = node.channel or self._unconfirmed.get(endpoint)
         if channel is None:
-            raise ConnectionFailedError(
+            raise connection_error(
+                [node],
                 f"{endpoint} could not be reached: {node.error}. Check the address, and that the"
-                " node runs"
+                " node runs",
             )
         return channel
 
@@ -341,7 +344,7 @@ class Pool:
         self._ready.remove(channel)
         node = self._nodes[channel.endpoint]
         node.channel = None
-        node.error = channel.end_reason
+        node.error, node.error_type = channel.end_reason, OSError
         # Try another node first next time: this one may be frozen, and still accept connections.
         node.failures = 1
         node.not_before_s = asyncio.get_running_loop().time() + _RECONNECT.pause_s(1)

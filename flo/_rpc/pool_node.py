@@ -2,14 +2,14 @@
 
 import os
 import socket
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from flo._rpc.auth import NotYetError, WrongKeyError
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.health import NodeHealth
 from flo._rpc.transport import Channel, Lost, Reply
-from flo.exceptions import UnauthorizedError
+from flo.exceptions import ConnectionFailedError, UnauthorizedError
 from flo.wire.messages.core import CallContext, Ping
 from flo.wire.status import Ran
 
@@ -32,6 +32,7 @@ class PoolNode:
         "connecting",
         "doubting",
         "error",
+        "error_type",
         "failures",
         "fell_silent",
         "is_busy",
@@ -53,6 +54,7 @@ class PoolNode:
         """It gets no calls until it has answered a ping: it may accept connections only."""
         self.not_before_s = 0.0
         self.error = "not tried yet"
+        self.error_type: type[OSError] = OSError
         self.is_busy = False
         """At the last try it could not check the key, or name its cluster, yet."""
         self.refused_s: float | None = None
@@ -61,6 +63,7 @@ class PoolNode:
     def note_error(self, error: OSError, now: float) -> None:
         """Records why no connection was made."""
         self.error = _reason(error)
+        self.error_type = type(error)
         self.is_busy = isinstance(error, NotYetError)
         self.refused_s = now if isinstance(error, WrongKeyError) else None
 
@@ -90,6 +93,13 @@ def refusal_among(nodes: Mapping[Endpoint, PoolNode], now: float) -> Refused | N
     error = UnauthorizedError(f"{nodes[endpoint].error} (at {endpoint})", ran=Ran.NO)
     is_trying = any(node.connecting is not None for node in nodes.values())
     return Refused(error, max(0.0, refused_s + _OTHERS_S - now) if is_trying else 0.0)
+
+
+def connection_error(nodes: Iterable[PoolNode], message: str) -> ConnectionFailedError:
+    """The error for nodes that could not be reached, with the type of each failure."""
+    error = ConnectionFailedError(message)
+    error._connect_errors = tuple(node.error_type for node in nodes)
+    return error
 
 
 async def expect_answer(channel: Channel) -> None:

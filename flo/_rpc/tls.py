@@ -43,7 +43,21 @@ def context_of(tls: object, *, is_asked_for: bool) -> "SSLContext | None":
     return tls
 
 
-def handshake_problem(error: OSError) -> str | None:
+class UntrustedCertificateError(OSError):
+    """The node's certificate failed verification."""
+
+
+def handshake_error(error: OSError) -> OSError | None:
+    """The error to raise for a failed TLS handshake; None if `error` has another cause."""
+    import ssl
+
+    problem = _handshake_problem(error)
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return UntrustedCertificateError(problem)
+    return None if problem is None else OSError(problem)
+
+
+def _handshake_problem(error: OSError) -> str | None:
     """Why TLS could not be begun, and the remedy; None if the error has another cause."""
     import ssl
 

@@ -42,6 +42,7 @@ from flo.functions.job_types import Failure
 from flo.functions.projection import Projection, State
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.phrases import INPUT_OF
 
 if TYPE_CHECKING:
     from flo.functions.blocking import Context as BlockingContext
@@ -164,7 +165,7 @@ class Function(Generic[In, Out]):
             return ()
         if (self._on or of_workflow) and self._parameter is None:
             return ()  # An event or a step passes its data unasked.
-        value = self._input.decode(data, f"the input of {self.name}")
+        value = self._input.decode(data, f"{INPUT_OF} {self.name}")
         return () if self._parameter is None else (value,)
 
 

@@ -29,6 +29,7 @@ from flo.jobs._transports import (
     run_on_redis,
 )
 from flo.wire.messages.redis import DATABASES
+from flo.wire.phrases import VALUE_LIMIT
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -227,7 +228,7 @@ class KeyDriver:
             return await self._run(transaction, retry_s)
         except FloError as error:
             # A Redis client may have written more than a request of Flo's protocol holds.
-            if "value_bytes_max" not in str(error) and error.code != Reason.FIELD_TOO_LONG.name:
+            if VALUE_LIMIT not in str(error) and error.code != Reason.FIELD_TOO_LONG.name:
                 raise
             _logger.error("the job %r fails, since its record is too large: %s", job, error)
         await self._run(transitions.abandon(self.keys, job, now))

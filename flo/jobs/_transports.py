@@ -13,6 +13,7 @@ from flo.functions._store.gateway import Gateway
 from flo.jobs._calling import CALLING_LOOP, call, in_loop, resolved
 from flo.jobs._errors import FlowliDriverError
 from flo.wire.messages.redis import ATOMIC, TAG, TAGGED, RedisRead, RedisWrite, Watched
+from flo.wire.phrases import TRANSIENT_REDIS_ERRORS
 from flo.wire.resp import ReplyError, decode_reply
 from flo.wire.shapes import pack
 
@@ -193,9 +194,7 @@ def _redis_errors() -> Iterator[None]:
         yield
     except redis.RedisError as error:
         outages = (redis.ConnectionError, redis.TimeoutError, redis.ReadOnlyError, TryAgainError)
-        # Older versions of redis-py leave TRYAGAIN in the text.
-        words = ("outcome unknown", "TRYAGAIN ", "BUSY ")
-        is_outage = isinstance(error, outages) or str(error).startswith(words)
+        is_outage = isinstance(error, outages) or str(error).startswith(TRANSIENT_REDIS_ERRORS)
         retryable = is_outage and not isinstance(error, redis.AuthenticationError)
         raise FlowliDriverError(
             f"Redis: {error}", outcome="unknown", retryable=retryable

@@ -240,7 +240,7 @@ async def test_the_status_names_nothing_of_other_namespaces(nodes, a, everywhere
     partitions = [Partition(0, 1, (Replica(1, broken="the key payroll is damaged"),))]
     findings = find(Known([Node(1, vitals=vitals)], partitions))
     status = json.loads((await a.do(kv.ClusterStatusRequest())).document)
-    status["findings"] = [each.document() for each in findings]
+    status["findings"] = [each.status_document() for each in findings]
     status["vitals"] = vitals.document()
     status["partitions"][0]["broken"] = "payroll"
     status["reports"] = [{"columns": ["broken"], "rows": [["payroll"]], "vitals": status["vitals"]}]

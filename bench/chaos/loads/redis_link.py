@@ -10,12 +10,13 @@ from redis.asyncio import Connection, SSLConnection
 
 from bench.chaos.histories.operations import Outcome
 from bench.chaos.reach import Reach
+from flo.wire.phrases import NOT_RUN, OUTCOME_UNKNOWN, SCRIPT_TOO_LONG
 
 Command = tuple[str, ...]
 Reply: TypeAlias = Any
 """As RESP2 has it, with text in place of bytes."""
 
-_NOT_RUN = re.compile(r"([A-Z]+ )?not run:|script ran too long")
+_NOT_RUN = re.compile(f"([A-Z]+ )?{NOT_RUN}|{SCRIPT_TOO_LONG}")
 """redis-py removes the first word if it knows it. A node may be frozen during a script."""
 _BROKEN = (exceptions.ConnectionError, exceptions.TimeoutError, OSError)
 
@@ -85,6 +86,6 @@ def outcome_of(error: Exception) -> Outcome | None:
         return None
     if _NOT_RUN.match(str(error)):
         return Outcome.FAILED
-    if isinstance(error, _BROKEN) or str(error).startswith("outcome unknown:"):
+    if isinstance(error, _BROKEN) or str(error).startswith(OUTCOME_UNKNOWN):
         return Outcome.UNKNOWN
     return None

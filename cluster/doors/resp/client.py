@@ -14,6 +14,7 @@ from cluster.routing.broadcast import Broadcast
 from cluster.routing.kept_cursors import KeptCursors
 from cluster.routing.node_calls import NodeCalls
 from flo.wire.messages.redis import DATABASES, RESP3, TAGGED
+from flo.wire.phrases import CROSS_PARTITION
 from flo.wire.routing import partition_of
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ class Space:
             if self.home_of(key) != home:
                 one, other = shown(keys[0]), shown(key)
                 raise CommandError(
-                    f"CROSSSLOT '{one}' and '{other}' live in different partitions: use the same "
+                    f"CROSSSLOT '{one}' and '{other}' live in {CROSS_PARTITION}: use the same "
                     f"hash tag, for example {{x}}{one} and {{x}}{other}"
                 )
         return home

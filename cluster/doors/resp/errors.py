@@ -12,6 +12,7 @@ from cluster.gate.refusals import (
     is_over_limit,
 )
 from cluster.primitives.redis.replies import error, shown
+from flo.wire.phrases import NOT_RUN, OUTCOME_UNKNOWN, UNSUPPORTED
 from flo.wire.status import Ran, Reason, Status
 
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ def not_served(words: Words) -> str | None:
         if remedy is None and "|" not in name:
             remedy = _REMEDIES.get(name[: name.find(".") + 1])
         if remedy is not None:
-            return f"ERR '{name.replace('|', ' ')}' is not served by Flo: {remedy}"
+            return f"ERR '{name.replace('|', ' ')}' {UNSUPPORTED} {remedy}"
     return None
 
 
@@ -102,10 +103,10 @@ def refused(refusal: Refusal, *, may_repeat: bool) -> bytes:
     if refusal.status == Status.UNAUTHORIZED:
         return error(f"NOPERM {refusal.message}")
     if refusal.ran != Ran.NO:
-        return error(f"ERR outcome unknown: it may have been applied: {refusal.message}")
+        return error(f"ERR {OUTCOME_UNKNOWN} it may have been applied: {refusal.message}")
     word = "MISCONF" if refusal.reason == Reason.WRITES_STOPPED else "ERR"
     if is_over_limit(refusal):
         word = "OOM"
     if will_pass(refusal):
         word = "LOADING" if may_repeat else "TRYAGAIN"
-    return error(f"{word} not run: {refusal.message}")
+    return error(f"{word} {NOT_RUN} {refusal.message}")

@@ -25,6 +25,7 @@ from flo.wire.messages.redis import (
     RedisRead,
     RedisWrite,
 )
+from flo.wire.phrases import NOT_RUN
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
@@ -179,7 +180,7 @@ def _too_large(client: Client) -> str:
         most += f" and {LARGE_REQUEST_BYTES_MAX} bytes"
     hope = "" if client.is_large else AFTER_UPGRADE
     remedy = "split it, or use a pipeline without MULTI"
-    return f"ERR not run: a transaction has at most {most}; {remedy}{hope}"
+    return f"ERR {NOT_RUN} a transaction has at most {most}; {remedy}{hope}"
 
 
 def _exec(client: Client, _words: Words) -> Steps[bytes]:

@@ -18,6 +18,7 @@ from flo.functions._store.secrets import reveal
 from flo.functions._store.values import cut, describe, text_of
 from flo.wire.messages.run import RunReport, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
+from flo.wire.phrases import ENDPOINT
 from flo.wire.run_terms import TEXT_BYTES_MAX, Next
 
 FLO_TIMEOUT_MS = 900_000
@@ -115,7 +116,7 @@ class Call:
             )
 
     def _text_of(self, error: CallError) -> str:
-        return f"the endpoint {shown(self._endpoint.url)} {error}"
+        return f"{ENDPOINT} {shown(self._endpoint.url)} {error}"
 
     async def _fail(self, text: str, pause_ms: int | None = None) -> None:
         """Without the task's number, as reports of it may have been sent. If the task is over, the

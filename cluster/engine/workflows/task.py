@@ -7,6 +7,7 @@ from typing import NamedTuple, Protocol
 from cluster.engine.workflows.cache import Loaded, Memory
 from cluster.engine.workflows.program import Retry, Target
 from cluster.engine.workflows.state import Phase, State
+from flo.wire import phrases
 from flo.wire.limits import cut_text
 from flo.wire.messages.engine_terms import MARK, WORKFLOW, marked
 from flo.wire.messages.run import NewStep, Note, RunStart, Step, Task
@@ -194,9 +195,9 @@ class Turn:
         outcome = FAILURE
         if call.detail == b"refused":
             outcome = BROKEN
-            if b"' is not defined: " in call.output:
+            if b"'" + phrases.UNDEFINED in call.output:
                 outcome = NOT_FOUND
-            elif b"' is disabled: " in call.output:
+            elif b"'" + phrases.DISABLED in call.output:
                 outcome = DISABLED
         elif call.detail == b"timed_out" and not call.name.startswith(WORKFLOW):
             outcome = TIMEOUT

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.primitives.redis.replies import error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.state.commands import OVER_LIMIT
+from flo.wire.phrases import NOT_RUN
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -64,7 +65,7 @@ _OF_WORKERS: Final = re.compile(
 def reply_of(refusal: Sequence[Any]) -> bytes:
     """The error for one command that the disks or a limit have no space for."""
     word = "OOM" if refusal[0] == OVER_LIMIT else "MISCONF"
-    return error(f"{word} not run: {refusal[1].decode()}")
+    return error(f"{word} {NOT_RUN} {refusal[1].decode()}")
 
 
 def name_of(words: Words) -> str:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from flo.wire.phrases import VALUE_LIMIT
+
 OK: Final = b"+OK\r\n"
 ZERO: Final = b":0\r\n"
 ONE: Final = b":1\r\n"
@@ -40,7 +42,7 @@ def wrong_arity(name: str) -> str:
 
 
 def too_long(nbytes: int, most: int) -> str:
-    return f"ERR the value has {nbytes} bytes: this cluster takes {most} (value_bytes_max)"
+    return f"ERR the value has {nbytes} bytes: this cluster takes {most} ({VALUE_LIMIT})"
 
 
 def status(text: bytes) -> bytes:

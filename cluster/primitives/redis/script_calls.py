@@ -19,6 +19,7 @@ from cluster.primitives.redis.replies import (
 from cluster.primitives.redis.running import UNKNOWN, run, run_row
 from cluster.primitives.redis.scripting import Scripting
 from cluster.primitives.redis.table import PUBLIC, look_up
+from flo.wire.phrases import SCRIPT_TOO_LONG
 from flo.wire.routing import partition_of
 
 if TYPE_CHECKING:
@@ -131,7 +132,7 @@ class ScriptCalls(Scripting):
         self._calls += 1
         if self._calls > CALLS_MAX:
             raise TooMuchError(
-                f"ERR script ran too long: more than {CALLS_MAX} commands; it changed nothing."
+                f"ERR {SCRIPT_TOO_LONG}: more than {CALLS_MAX} commands; it changed nothing."
                 " Work in smaller parts"
             )
         db.resp3 = resp3

@@ -32,6 +32,7 @@ from flo.wire.messages.run_edits import (
     bytes_of_edited,
     encode_edited,
 )
+from flo.wire.phrases import STEP_PATCHED
 from flo.wire.run_terms import NAME_BYTES_MAX, Order, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -189,7 +190,7 @@ def _patch(
         note_whole(context, run, EDITED, edited)
         run.nbytes += kept
     else:
-        note(context, run, b"patched", b"step %d was: %b" % (number, step.output))
+        note(context, run, b"patched", STEP_PATCHED % number + step.output)
     step.set_output(run, output)
     if step.status == steps.OPEN:
         steps.end_wait(context, run, step, steps.DONE)

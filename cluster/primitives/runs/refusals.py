@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from flo.wire import run_terms as terms
 from flo.wire.messages.run_edits import HEAD_BYTES_MAX
 from flo.wire.messages.run_ids import format_id
+from flo.wire.phrases import DISABLED, UNDEFINED
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ NO_HEAD: Final[Result] = (
 
 
 def disabled(name: bytes) -> Result:
-    return int(Reason.CONDITION_FAILED), b"%b is disabled: enable it first" % shown(name)
+    return int(Reason.CONDITION_FAILED), shown(name) + DISABLED + b"enable it first"
 
 
 def state_name(state: int) -> bytes:
@@ -61,7 +62,7 @@ def shown(name: bytes) -> bytes:
 def no_function(
     name: bytes, remedy: bytes = b"start a worker that has it, or register it"
 ) -> Result:
-    return int(Reason.NOT_FOUND), b"the function %b is not defined: %b" % (shown(name), remedy)
+    return int(Reason.NOT_FOUND), b"the function " + shown(name) + UNDEFINED + remedy
 
 
 def no_run(run_id: bytes) -> Result:

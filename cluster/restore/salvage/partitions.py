@@ -13,7 +13,7 @@ from cluster.restore.salvage.mending import STATE_KEY, Mender
 from cluster.restore.salvage.pages import DamagedFile, Hole
 from cluster.restore.salvage.rebuilding import rebuild
 from cluster.restore.salvage.replaying import INCONSISTENT, Replayer
-from cluster.restore.states import States, damage_of
+from cluster.restore.states import States
 from cluster.state.errors import CorruptState
 from cluster.state.store import Store, Table
 from cluster.storage.checkpoint_file import read_metas
@@ -80,7 +80,7 @@ def salvage(states: States, number: int, origin: Origin, advance: Advance) -> Sa
             rows = sum(1 for table in Table if table for _ in stored.scan(table, b""))
             rebuild(states, context, stored, advance, lost.append)
     except INCONSISTENT as error:
-        raise BackupError(f"{origin.file} cannot be salvaged: {damage_of(error)}") from error
+        raise BackupError(f"{origin.file} cannot be salvaged: {error}") from error
     finally:
         store.discard()
         shutil.rmtree(folder)

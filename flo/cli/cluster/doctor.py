@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from flo._rpc.tls import UntrustedCertificateError
 from flo._util.display import escaped
 from flo.cli.cluster import overview
 from flo.cli.cluster.commands import NODE_TIMEOUT_MS
@@ -75,7 +76,7 @@ def doctor_command(settings: Settings, *, as_json: bool, strict: bool) -> None:
 
     def advise(error: FloError) -> None:
         is_silence = output.exit_code(error) == EXIT_FAILED and error.code != "UNAUTHORIZED"
-        is_silence = is_silence and "certificate is not trusted" not in str(error)
+        is_silence = is_silence and UntrustedCertificateError not in error._connect_errors
         if is_silence and not answered and settings.output_format == "text":
             echo_unescaped(_NO_ANSWER.format(host=escaped(settings.host)), err=True)
 

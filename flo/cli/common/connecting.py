@@ -15,6 +15,7 @@ from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import ConnectionFailedError, FloError
+from flo.wire.phrases import ALL_NAMESPACES, PERMISSION_NEEDED, TLS_ONLY
 
 FIRST_ANSWER_MS = 3000
 """A node sends its partition table within this time; a peer that stays silent for longer is no
@@ -68,20 +69,21 @@ async def run_with_client(
 
 def access_hint(settings: Settings, error: FloError) -> str:
     """What helps after a refusal that concerns API keys or backups; empty if nothing is known."""
-    if error.code == "UNKNOWN_OP" and str(error).startswith(("key.", "audit.")):
+    operation = error._operation
+    if error.code == "UNKNOWN_OP" and operation.startswith(("key.", "audit.")):
         return "API keys need release 0.8.0 or later: upgrade all nodes first"
-    if error.code == "UNKNOWN_OP" and str(error).startswith("backup."):
+    if error.code == "UNKNOWN_OP" and operation.startswith("backup."):
         return "Backups need release 0.8.0 or later: upgrade all nodes first"
-    if error.code == "UNKNOWN_OP" and str(error).startswith(("cluster.change", "cluster.members")):
+    if error.code == "UNKNOWN_OP" and operation.startswith(("cluster.change", "cluster.members")):
         return "This command needs a node of release 0.12.0 or later: upgrade one first"
-    if error.code == "LEADER_UNKNOWN" and str(error).startswith("backup."):
+    if error.code == "LEADER_UNKNOWN" and operation.startswith("backup."):
         return "A backup needs most replicas of each partition: `flo doctor` tells which are away"
-    if error.code != "UNAUTHORIZED" or "speaks TLS alone" in str(error):
+    if error.code != "UNAUTHORIZED" or TLS_ONLY in str(error):
         return ""
     credentials, text = settings.credentials, str(error)
-    if "needs the right" in text:
+    if PERMISSION_NEEDED in text:
         # The node has no reason of its own for this, which earlier clients could not read.
-        is_elsewhere = "'default'" in text or "read in all namespaces" in text
+        is_elsewhere = "'default'" in text or f"read in {ALL_NAMESPACES}" in text
         return "Name the key's with --namespace" * (is_elsewhere and not settings.has_namespace)
     if credentials.unused_secret:
         return f"The secret was not used: {credentials.unused_secret}"

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 import click
 
 from flo._rpc.endpoints import Endpoint, parse_endpoint, parse_endpoints
-from flo._rpc.identity import OTHER_CLUSTER
+from flo._rpc.identity import OtherClusterError
 from flo._util.display import escaped
 from flo._util.happy_eyeballs import own_addresses
 from flo.cli.common import output
@@ -174,7 +174,7 @@ async def _is_of_other_cluster(client: FloClient, address: str) -> bool:
     try:
         await client.ping(address, timeout_ms=_PING_MS)
     except FloError as error:
-        return OTHER_CLUSTER in str(error)
+        return OtherClusterError in error._connect_errors
     return False
 
 

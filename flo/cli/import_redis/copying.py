@@ -10,6 +10,7 @@ from flo.cli.import_redis.ledger import DIFFERENT, EXISTING, EXPIRED, REFUSED, T
 from flo.cli.import_redis.reading import KEY_BYTES_MAX, LASTING, MISSING, Key, Reader, Span, now_ms
 from flo.cli.import_redis.servers import Command, Reply, Server
 from flo.cli.import_redis.stream_groups import deleted_last_id, group_writes, same_groups
+from flo.wire.phrases import CROSS_PARTITION
 from flo.wire.routing import routing_part
 
 STAGING_PREFIX = b"flo:import:"
@@ -121,7 +122,7 @@ class Copier:
         for number in range(_STAGING_NAMES_MAX):
             staging = b"%b{%d}" % (head, number)
             probe = self._target.send(_transaction(("TYPE", name), ("TYPE", staging)))
-            if "different partitions" not in _refusal(probe):
+            if CROSS_PARTITION not in _refusal(probe):
                 break
         return staging
 

@@ -8,6 +8,7 @@ import redis
 
 from flo._util.display import escaped
 from flo.cli.import_redis.servers import ImportFailedError, Reply, Server
+from flo.wire.phrases import UNSUPPORTED
 
 _COMMANDS_MAX = 50
 """The most called ones are named."""
@@ -72,7 +73,7 @@ def _commands(source: Server, target: Server) -> Iterator[str]:
     errors = target.send([tuple(name.split("|")) for name in named])
     by_remedy: dict[str, list[str]] = {}
     for name, error in zip(named, errors, strict=True):
-        remedy = str(error).partition("is not served by Flo: ")[2] or "change those clients"
+        remedy = str(error).partition(f"{UNSUPPORTED} ")[2] or "change those clients"
         calls = f"{missing[name]:,} call{'s' * (missing[name] > 1)}"
         by_remedy.setdefault(remedy, []).append(f"{name.upper().replace('|', ' ')} ({calls})")
     for remedy, commands in by_remedy.items():

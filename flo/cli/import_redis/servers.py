@@ -12,6 +12,8 @@ import click
 import redis
 from redis.exceptions import TryAgainError
 
+from flo.wire.phrases import TRANSIENT_REDIS_ERRORS
+
 Command: TypeAlias = tuple[bytes | str | int, ...]
 Reply: TypeAlias = Any
 """As redis-py reads RESP2; a refusal is a ResponseError."""
@@ -23,8 +25,6 @@ _TIMEOUTS = 6
 _OPTIONS = ("db", "username", "password")
 _TLS_FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
 _TLS_OPTIONS = (*_TLS_FILES, "ssl_cert_reqs", "ssl_check_hostname")
-_PASSING = ("outcome unknown", "TRYAGAIN ", "BUSY ")
-"""Errors that say nothing about a key. Older versions of redis-py leave TRYAGAIN in the text."""
 
 
 class ImportFailedError(Exception):
@@ -103,7 +103,9 @@ class Server:
             try:
                 replies.append(connection.read_response())
             except redis.ResponseError as error:
-                if isinstance(error, TryAgainError) or str(error).startswith(_PASSING):
+                if isinstance(error, TryAgainError) or str(error).startswith(
+                    TRANSIENT_REDIS_ERRORS
+                ):
                     raise redis.ConnectionError(str(error)) from error
                 if str(error).startswith("MISCONF"):
                     raise

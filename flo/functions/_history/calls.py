@@ -11,6 +11,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.engine import NotePage, RunNotes
 from flo.wire.messages.run_edits import encode_edit
 from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.phrases import OLD_RANGE_ERROR
 from flo.wire.run_terms import (
     DATA_BYTES_MAX,
     ITEMS_MAX,
@@ -118,5 +119,5 @@ async def edit(gateway: Gateway, run: bytes, step: int, head: bytes, output: byt
 
 def _is_too_new(error: ServerError) -> bool:
     """A node of an earlier release does not know the order's number."""
-    unknown = f"of {Order.EDIT.value}: 0 to {Order.PATCH.value} allowed"
+    unknown = OLD_RANGE_ERROR.format(value=Order.EDIT.value, most=Order.PATCH.value)
     return error.reason is Reason.UNKNOWN_OP or unknown in str(error)

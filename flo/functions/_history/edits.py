@@ -12,6 +12,7 @@ from typing import Literal, NamedTuple, TypeAlias
 from flo.functions._store.values import cut, text_of
 from flo.wire.messages.run import Note
 from flo.wire.messages.run_edits import EDITED, HEAD_BYTES_MAX, decode_edited
+from flo.wire.phrases import STEP_PATCHED
 
 REASON_BYTES_MAX = 1000
 """A longer reason is cut."""
@@ -19,7 +20,7 @@ REASON_BYTES_MAX = 1000
 EditKind: TypeAlias = Literal["patched", "injected"]
 
 _BY_BYTES_MAX = 200
-_PATCHED = re.compile(rb"step ([0-9]{1,5}) was: ")
+_PATCHED = re.compile(STEP_PATCHED.replace(b"%d", b"([0-9]{1,5})"))
 
 
 class Edit(NamedTuple):

@@ -41,6 +41,7 @@ from flo.functions.secret_types import Secrets
 from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run import FunctionList, Note, RunGet, Step, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
+from flo.wire.phrases import ENDPOINT, INPUT_OF
 from flo.wire.run_terms import Next, RunState, StepKind
 from flo.wire.status import Reason
 from flo.wire.tuples import build
@@ -262,7 +263,7 @@ class Attempt:
     async def had_fitting_code(gateway: Gateway, run: bytes) -> bool:
         """Whether an earlier round has made the input, or an attempt has come further than it."""
         read = partial(gateway.ask, RunGet(gateway.namespace, run, whole=True), slot_of_id(run))
-        before = (b"ValidationError: the input of ", b"the endpoint ")
+        before = (f"ValidationError: {INPUT_OF} ".encode(), f"{ENDPOINT} ".encode())
         notes = (await insist(read)).notes
         return any(
             each.kind == b"continued"

@@ -8,6 +8,7 @@ from traceback import walk_tb
 from flo.functions._history.conversions import TRACEBACK
 from flo.functions._store.values import cut
 from flo.wire.messages.run import Note
+from flo.wire.phrases import STEP_TRACEBACK
 
 BYTES_MAX = 8 << 10
 _OF_STEP_BYTES_MAX = 6 << 10
@@ -35,7 +36,7 @@ def format_error(error: BaseException, room: int = BYTES_MAX) -> bytes:
 
 def _heading_of_step(name: str) -> bytes:
     """It begins the traceback of a step."""
-    return b"In the step %b:\n" % cut(repr(name), _MESSAGE_BYTES_MAX)
+    return STEP_TRACEBACK + b" %b:\n" % cut(repr(name), _MESSAGE_BYTES_MAX)
 
 
 def format_step(name: str, error: BaseException) -> bytes:
@@ -55,7 +56,7 @@ def of_step_in(notes: Sequence[Note], name: str) -> bytes | None:
 def after_step(of_step: bytes, error: BaseException) -> bytes:
     """The traceback of a `StepError`, behind that of its step."""
     # With another heading, so that `of_step_in` does not take it for the step's own.
-    first = of_step.replace(b"In the step", b"Raised in the step", 1) + _CAUSE
+    first = of_step.replace(STEP_TRACEBACK, b"Raised in the step", 1) + _CAUSE
     return first + _one(error, BYTES_MAX - len(first))
 
 

@@ -540,7 +540,7 @@ async def test_function_unserved(one: Watched, monkeypatch: pytest.MonkeyPatch) 
     async with one.client() as client, client.new_worker(_app("shop")) as worker:
         await client.action.register("resize")
         await worker.announce()
-        words = "a function for a minute; among the names: clean in namespace default"
+        words = "a function for a minute; affected: clean in namespace default"
         async with one.finding("function_unserved", words):
             status = one.running[1]._parts.describe.status(None, digest=False)
             assert b"clean" in status
@@ -568,7 +568,7 @@ async def test_runs_blocked(one: Watched, monkeypatch: pytest.MonkeyPatch) -> No
         async with client.new_worker(app) as worker:
             working = asyncio.create_task(worker.start())
             run = await client.start(clean)
-            async with one.finding("runs_blocked", "a blocked run; among the names: clean in"):
+            async with one.finding("runs_blocked", "a blocked run; affected: clean in"):
                 status = one.running[1]._parts.describe.status(None, digest=False)
                 assert b"clean" not in without_names(status)
                 await run.cancel()

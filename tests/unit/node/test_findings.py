@@ -358,7 +358,7 @@ CASES = [
     (
         _nodes(vitals=Vitals(contested=1, contested_names="clean in namespace a")),
         "function_name_shared",
-        "workers of different apps take the runs of a function; among the names: clean in",
+        "workers of different apps take the runs of a function; affected: clean in",
     ),
     (_nodes(vitals=Vitals(legacy_key=True)), "key_file_comment", "the --encryption-key-file of"),
     (_nodes(vitals=Vitals(legacy_secret=True)), "key_file_comment", "the --secret-file of node 3"),

@@ -41,7 +41,7 @@ def test_few_of_many_answers_are_timed_and_stand_for_all() -> None:
         (refusals.TOO_MANY_BLOCKED, "refused", "overload"),
         (refusals.no_leader(0, 3, (2, 3)), "refused", "no_leader"),
         (Refusal(Reason.WRITES_STOPPED, Ran.NO, ""), "refused", "disk"),
-        (Refusal(Reason.UNKNOWN_OP, Ran.NO, "available after the upgrade to"), "refused", "level"),
+        (Refusal(Reason.UNKNOWN_OP, Ran.NO, "any wording"), "refused", "level"),
         (refusals.no_answer_in_time(0), "unknown", None),
     ],
 )

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 from cluster.primitives.redis.lua.bytecode import NOT_COMPILED, adapt
 from cluster.primitives.redis.replies import OK, CommandError, TooMuchError, bulks
 from cluster.primitives.redis.stopwatch import Stopwatch
+from flo.wire.phrases import SCRIPT_TOO_LONG
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,7 +50,7 @@ _MODULES: Final = (
     "limits errors matcher patterns library cjson binary cmsgpack struct replies redis main"
 )
 
-_TOO_LONG: Final = "ERR script ran too long: "
+_TOO_LONG: Final = f"ERR {SCRIPT_TOO_LONG}: "
 _NO_MEMORY: Final = f"{_TOO_LONG}it needs too much memory"
 _LIMITS: Final = {
     b"instructions": f"{_TOO_LONG}it has used up its instructions",

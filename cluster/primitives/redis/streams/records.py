@@ -50,6 +50,7 @@ from cluster.primitives.stream.rows import (
 )
 from cluster.primitives.stream.trim import Bounds, find_first_kept, remove_before, wake_groups
 from flo.wire.limits import HEADERS_MAX
+from flo.wire.phrases import VALUE_LIMIT
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
@@ -190,7 +191,7 @@ def _headers(db: Database, fields: Words) -> bytes:
     most = db.value_bytes_max + _SMALL_FIELDS_BYTES
     if len(headers) > most:
         raise CommandError(
-            f"ERR the entry has {len(headers)} bytes: this cluster takes {most} (value_bytes_max)"
+            f"ERR the entry has {len(headers)} bytes: this cluster takes {most} ({VALUE_LIMIT})"
         )
     db.spend(1, WRITE_COST * len(headers))
     return headers
