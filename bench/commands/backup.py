@@ -14,6 +14,7 @@ from bench.commands.options import (
     VALUE_BYTES_MAX,
     Seconds,
     keep,
+    minutes_option,
     place_options,
     seconds_option,
     told_in_a_sentence,
@@ -70,13 +71,7 @@ _LOG_LINES = 3
     default=True,
     help="Also restore into 16 partitions, the slowest of the commands.",
 )
-@click.option(
-    "--minutes-max",
-    type=click.FloatRange(0, min_open=True),
-    default=15.0,
-    metavar="M",
-    help="Time limit of the whole bench, in minutes.",
-)
+@minutes_option("--minutes-max", 15.0, "Time limit of the whole bench, in minutes.")
 @place_options
 def backup(
     *,

@@ -13,6 +13,7 @@ from bench.commands.options import (
     cluster_of,
     cluster_options,
     keep,
+    minutes_option,
     page_option,
     picture_option,
     seconds_option,
@@ -60,13 +61,7 @@ def failover(
 
 
 @measurement("endurance", "--minutes 10 --json long.json")
-@click.option(
-    "--minutes",
-    type=click.FloatRange(0, min_open=True),
-    default=30.0,
-    metavar="M",
-    help="Minutes of full load.",
-)
+@minutes_option("--minutes", 30.0, "Minutes of full load.")
 @click.option(
     "--keys",
     type=click.IntRange(100),

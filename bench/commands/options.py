@@ -17,7 +17,7 @@ from bench.scenarios.plot import CannotDrawError, check_can_draw
 from bench.scenarios.report import PageError, check_marks
 from bench.scenarios.results import header, save
 from flo._util.durations import amount_of
-from flo.cli.common.parameters import TAKES_UNITS
+from flo.cli.common.parameters import TAKES_UNITS, not_a_duration
 
 _C = TypeVar("_C", bound=Callable[..., object])
 _Check = Callable[[click.Context, click.Parameter, str], tuple[int, ...]]
@@ -30,16 +30,29 @@ _WINDOW = Window()
 class Seconds(click.FloatRange):
     """A number of seconds, or a duration with units."""
 
+    unit, unit_ms = "seconds", 1_000
+
     def convert(
         self, value: object, param: click.Parameter | None, ctx: click.Context | None
     ) -> float:
         try:
             amount: float | None = float(str(value))
         except ValueError:
-            amount = amount_of(str(value), 1000)
+            amount = amount_of(str(value), self.unit_ms)
         if amount is None or math.isnan(amount):
-            self.fail(f"{value!r} is no duration: give seconds, or a unit, as 5m", param, ctx)
+            self.fail(not_a_duration(value, self.unit), param, ctx)
         return float(super().convert(amount, param, ctx))
+
+
+class Minutes(Seconds):
+    """A number of minutes, or a duration with units."""
+
+    unit, unit_ms = "minutes", 60_000
+
+
+def minutes_option(name: str, default: float, text: str) -> Callable[[_C], _C]:
+    kind = Minutes(0, min_open=True)
+    return click.option(name, type=kind, default=default, metavar="M", help=f"{text} {TAKES_UNITS}")
 
 
 def seconds_option(

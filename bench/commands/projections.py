@@ -8,7 +8,7 @@ import click
 import uvloop
 
 from bench.commands.measurement import measurement
-from bench.commands.options import chosen, cluster_options, keep, told_in_a_sentence
+from bench.commands.options import chosen, cluster_options, keep, minutes_option, told_in_a_sentence
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.tables import Tables
@@ -58,13 +58,7 @@ _REBUILT = {"App": "app", "App, 1,000 states": "app-keys", "SDK": "sdk"}
     metavar="N",
     help="Events of a rebuild.",
 )
-@click.option(
-    "--minutes-max",
-    type=click.FloatRange(0, min_open=True),
-    default=20.0,
-    metavar="M",
-    help="Time limit of the whole bench, in minutes.",
-)
+@minutes_option("--minutes-max", 20.0, "Time limit of the whole bench, in minutes.")
 @cluster_options
 def projections(
     *,

@@ -71,7 +71,7 @@ def test_help_names_the_command_as_it_was_called() -> None:
         ("--format json bench idle", "give --json FILE"),
         ("bench run --json /proc/rows.json", "cannot write /proc/rows.json"),
         ("bench counters", "`python -m bench counters` in a clone"),
-        ("bench idle --seconds nan", "'nan' is no duration"),
+        ("bench idle --seconds nan", "'nan' is not a duration"),
         ("bench sleepers --idle 2h", "is not in the range"),
     ],
 )

@@ -21,7 +21,7 @@ _U64_MAX = (1 << 64) - 1
 
 SEQUENCE = click.IntRange(0, _U64_MAX)
 """A sequence number from the server."""
-TAKES_UNITS = "Takes units, as 5m."
+TAKES_UNITS = "Accepts units, such as 30s or 5m."
 """Of options for a duration, in their help."""
 
 
@@ -64,6 +64,10 @@ def _written(ms: int) -> str:
     return f"{ms} ms"
 
 
+def not_a_duration(value: object, units: str) -> str:
+    return f"{value!r} is not a duration: pass a number of {units}, or a value such as 30s or 5m"
+
+
 def duration_option(
     name: str,
     text: str,
@@ -85,7 +89,7 @@ def duration_option(
         if metavar == "AGE" and (amount is None or not value.strip()[-1].isalpha()):
             raise click.BadParameter(f"{value!r} is no age: give it with a unit, as 7d or 12h")
         if amount is None or math.isinf(amount):
-            raise click.BadParameter(f"{value!r} is no duration: give {units}, or a unit, as 5m")
+            raise click.BadParameter(not_a_duration(value, units))
         ms = rounded(amount * unit_ms)
         if ms < least:
             raise click.BadParameter(f"{value} is less than {_written(least)}")

@@ -1,5 +1,6 @@
 """Options for durations take units; a plain number means what it has always meant."""
 
+import re
 from datetime import timedelta
 
 import click
@@ -8,6 +9,8 @@ from click.testing import CliRunner
 
 from flo.cli import main
 from flo.cli.common.parameters import TAKES_UNITS, duration_option, retry_options, ttl_option
+from flo.cli.config.table import SETTINGS
+from flo.cli.config.values import from_text
 
 
 def read(option: str, given: str) -> object:
@@ -47,9 +50,9 @@ def test_values(option: str, given: str, ms: float) -> None:
 @pytest.mark.parametrize(
     ("option", "given", "told"),
     [
-        ("ttl", "soon", "'soon' is no duration: give seconds, or a unit, as 5m"),
-        ("ttl", "nan", "is no duration"),
-        ("ttl", "inf", "is no duration"),
+        ("ttl", "soon", "'soon' is not a duration: pass a number of seconds, or a value such as"),
+        ("ttl", "nan", "is not a duration"),
+        ("ttl", "inf", "is not a duration"),
         ("ttl", "0", "0 is less than 1 ms"),
         ("ttl", "-5m", "-5m is less than 1 ms"),
         ("delay", "100d", "100d is more than 4294967295 ms"),
@@ -71,14 +74,57 @@ def test_a_pause_that_is_longer_than_the_longest_names_what_was_typed() -> None:
     assert CliRunner().invoke(command, ["--retry", "5s"]).stdout == "(5000, None)\n"
 
 
-def test_every_option_for_a_duration_says_so() -> None:
-    def options(command: click.Command) -> list[click.Option]:
-        if isinstance(command, click.Group):
-            context = click.Context(command)
-            inner = (command.get_command(context, each) for each in command.list_commands(context))
-            return [found for each in inner if each for found in options(each)]
-        return [each for each in command.params if isinstance(each, click.Option)]
+UNIT_MS = {"MS": 1, "S": 1_000, "M": 60_000, "H": 3_600_000, "AGE": None}
+TIME_IN_NAME = re.compile(
+    r"\b(ms|seconds|minutes|hours|days|timeout|wait|delay|ttl|(max)?age|every|interval|duration"
+    r"|expires|idle|grace|pause|window|warmup|block|retention|lease)\b"
+)
+TIME_IN_HELP = re.compile(r"(?i)^((milli)?seconds|minutes|hours|days|how long|time limit)\b")
 
-    timed = [each for each in options(main) if each.metavar in ("MS", "S", "H")]
-    assert len(timed) > 20
-    assert not [each for each in timed if TAKES_UNITS not in (each.help or "")]
+
+def options_of(command: click.Command) -> list[click.Option]:
+    """Those that take a value, including the subcommands'."""
+    found = [each for each in command.params if isinstance(each, click.Option) and not each.is_flag]
+    if isinstance(command, click.Group):
+        context = click.Context(command)
+        for name in command.list_commands(context):
+            found += options_of(command.get_command(context, name))
+    return found
+
+
+def parsed(option: click.Option, text: str) -> object:
+    """None if the value is refused."""
+    try:
+        for setting in SETTINGS:
+            if setting.name == option.name and setting.flag in option.opts:
+                return from_text(setting, text)
+        return option.process_value(click.Context(main), text)
+    except (click.BadParameter, ValueError):
+        return None
+
+
+def test_every_duration_option_takes_units_and_keeps_its_plain_unit() -> None:
+    timed = [
+        each
+        for each in options_of(main)
+        if each.metavar in UNIT_MS
+        or isinstance(each.type, click.types.FloatParamType)
+        or TIME_IN_NAME.search(" ".join(each.opts))
+        or TIME_IN_HELP.search(each.help or "")
+    ]
+    assert {"--ttl", "--minutes", "--level-wait", "--grace"} <= {each.opts[0] for each in timed}
+    samples = {"250ms": 250, "30s": 30_000, "5m": 300_000, "2h": 7_200_000}
+    for option in timed:
+        assert TAKES_UNITS in (option.help or ""), option.opts
+        values = [parsed(option, text) for text in samples]
+        assert any(values), option.opts
+        if unit_ms := UNIT_MS[option.metavar]:
+            plain = [parsed(option, str(ms / unit_ms)) for ms in samples.values()]
+            assert values == plain, option.opts
+
+
+def test_every_duration_setting_takes_units() -> None:
+    timed = [each for each in SETTINGS if each.name.endswith(("_ms", "_s"))]
+    assert len(timed) >= 8
+    for setting in timed:
+        assert from_text(setting, "2s") == (2_000 if setting.name.endswith("_ms") else 2)
