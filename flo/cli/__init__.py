@@ -105,6 +105,12 @@ def _export() -> click.Command:
     return export_command
 
 
+def _function() -> click.Command:
+    from flo.cli.runs.function import function_group
+
+    return function_group
+
+
 def _import() -> click.Command:
     from flo.cli.transfer.import_command import import_command
 
@@ -214,6 +220,7 @@ main.loaders = {
     "doctor": _doctor,
     "event": _event,
     "export": _export,
+    "function": _function,
     "import": _import,
     "key": _key,
     "kv": _kv,

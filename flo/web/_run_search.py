@@ -6,9 +6,14 @@ from struct import Struct
 from flo._validation.names import encode_text
 from flo.functions._history.conversions import listed_fields, status_of
 from flo.functions._search.bulk import PAGE_RUNS, Bulk, BulkCancel, BulkRetry, Position
-from flo.functions._search.filters import TIME_MS_MAX, TIME_MS_MIN, RunFilter, filter_of
+from flo.functions._search.filters import (
+    FILTER_STATES,
+    TIME_MS_MAX,
+    TIME_MS_MIN,
+    RunFilter,
+    filter_of,
+)
 from flo.functions._search.listing import Source
-from flo.functions.run_types import STATES
 from flo.web._answers import Document, cursor_of, malformed
 from flo.web._inputs import Choice, Field, Flag, Integer, ListOf, Name
 from flo.web._route import CURSOR, PAGE, Request, Routes
@@ -20,7 +25,7 @@ from flo.wire.run_terms import NAME_BYTES_MAX
 _CURSOR = Struct(">QHQ")
 """When the pass began, a partition, and the node's cursor there. The function's name follows."""
 
-_STATES = ListOf(Choice(*STATES), len(STATES))
+_STATES = ListOf(Choice(*FILTER_STATES), len(FILTER_STATES))
 _TIME = Integer(TIME_MS_MIN, TIME_MS_MAX)
 _FILTER = (
     Field("function", Name(NAME_BYTES_MAX), "Only those of this function or action."),

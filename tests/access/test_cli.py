@@ -186,6 +186,7 @@ ALL = {"FLO_KEY": "flo_variable", "FLO_KEY_FILE": "key", "FLO_SECRET_FILE": "sec
 @pytest.mark.parametrize(
     ("options", "environment", "sent"),
     [
+        ("--api-key flo_flag", ALL, ["flo_flag"]),
         ("--key flo_flag", ALL, ["flo_flag"]),
         ("--key-file key", ALL, ["flo_file"]),
         ("--secret-file secret", ALL, [ROOT_KEY]),
@@ -210,6 +211,8 @@ KEY = new_key()
 @pytest.mark.parametrize(
     ("line", "said"),
     [
+        ("kv get a --api-key=", "is empty"),
+        ("--key k run cancel --function f --api-key KEY", "--key and --api-key each"),
         ("kv get a --key=", "is empty"),
         ("kv get a --key x --secret-file secret", "--key and --secret-file each give a key"),
         ("kv get a --key-file missing", "cannot read missing"),
@@ -221,8 +224,8 @@ KEY = new_key()
         ("kv get a --tls-ca missing", "No such file"),
         ("kv get a --tls-key key", "give --tls-cert"),
         ("kv get a --tls-cert key", "without a password"),
-        ("run start f --key KEY", "here it is no API key"),
-        ("event emit e --key KEY", "here it is no API key"),
+        ("run start f --key KEY", "is an API key: pass it with --api-key"),
+        ("event emit e --key KEY", "is an API key: pass it with --api-key"),
         ("key create web", "--allow"),
         ("key create web --allow read --expires 0", "less than"),
     ],
@@ -232,6 +235,14 @@ async def test_mistakes(line, said):
         refused = await commands_at(fake.endpoints)(line.replace("KEY", KEY), 2)
     assert said in refused.stderr
     assert KEY not in refused.stderr
+
+
+@pytest.mark.parametrize("line", ["run start f", "run cancel", "event emit e", "workflow start w"])
+def test_an_api_key_and_an_idempotency_key_are_kept_apart(line):
+    group, name, *rest = line.split()
+    command = main.loaders[group]().commands[name]
+    context = command.make_context(name, [*rest, "--key", "k", "--api-key", KEY])
+    assert (context.params["key"], context.obj.key_flags) == ("k", {"--api-key": KEY})
 
 
 async def test_the_secret_is_not_sent_to_another_machine(monkeypatch):

@@ -32,7 +32,7 @@ READING_COMMANDS = """
     backup list {backup}; cluster status; cluster upgrade; cluster wait; completion bash; doctor;
     event ls; export; key list; kv exists k; kv get k; kv history k; kv jget k; kv list; kv mget k;
     kv ttl k; kv watch k --limit 1; namespace list; projection get totals; projection ls;
-    cluster verify; namespace usage; queue usage;
+    cluster verify; function ls; namespace usage; queue usage;
     queue dlq list q; queue info q; queue ls; queue peek q; run history {run}; run ls;
     run show {run}; schedule ls; secret list; stream group dlq list s g; stream group info s g;
     stream group pending s g; stream groups s; stream info s; stream ls; stream read s; worker ls;
@@ -44,6 +44,7 @@ OTHER_COMMANDS = {
     "backup": "create follow forget",
     "cluster": "compact drain freeze rebalance remove set unfreeze",
     "event": "emit",
+    "function": "delete",
     "key": "create remove require",
     "kv": "begin commit delete incr jdel jset persist rollback set touch",
     "namespace": "limit set",

@@ -89,7 +89,8 @@ def access_hint(settings: Settings, error: FloError) -> str:
         return f"The secret was not used: {credentials.unused_secret}"
     if credentials.key is None:
         return (
-            "Give it with FLO_KEY, --key-file or --key; on a node's machine, --secret-file will do"
+            "Pass an API key with FLO_KEY, --key-file or --api-key; on a node's machine,"
+            " --secret-file also works"
         )
     return "The secret is not that of this cluster" * credentials.key.startswith(ROOT_PREFIX)
 

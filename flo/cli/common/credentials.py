@@ -18,7 +18,9 @@ from flo.exceptions import InvalidEndpointError, ValidationError
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-KEY_FLAG, KEY_FILE_FLAG, SECRET_FLAG = "--key", "--key-file", "--secret-file"
+API_KEY_FLAG, KEY_FILE_FLAG, SECRET_FLAG = "--api-key", "--key-file", "--secret-file"
+KEY_FLAG = "--key"
+"""An alias of `--api-key`, except after a command that takes an idempotency key."""
 SECRET_ENVIRONMENT = "FLO_SECRET_FILE"
 _TLS_FLAGS = ("--tls-ca", "--tls-cert", "--tls-key")
 _STAYS_HERE = (
@@ -57,15 +59,16 @@ class Credentials:
 def credentials_of(
     chosen: Configuration, flags: Mapping[str, str], environment: Mapping[str, str]
 ) -> Credentials:
-    """`flags` are the values of --key and --secret-file. Raises ConfigurationError."""
+    """`flags` are the values of --api-key, --key and --secret-file. Raises ConfigurationError."""
     host = str(chosen["client.host"].value)
     tls = _tls_files(chosen, host)
     key_file, source = chosen["client.key_file"]
     named = [*flags, source] if source == KEY_FILE_FLAG else list(flags)
     if len(named) > 1:
         raise ConfigurationError(f"{' and '.join(named)} each give a key: leave all but one out")
-    if KEY_FLAG in flags:
-        return Credentials(_checked(flags[KEY_FLAG], KEY_FLAG), tls)
+    for flag in (API_KEY_FLAG, KEY_FLAG):
+        if flag in flags:
+            return Credentials(_checked(flags[flag], flag), tls)
     if SECRET_FLAG in flags:
         return Credentials(_secret_key(flags[SECRET_FLAG], SECRET_FLAG, host, tls), tls)
     if not named and environment.get(KEY_ENVIRONMENT):

@@ -13,6 +13,7 @@ from flo._rpc.identity import checked_identity
 from flo._rpc.observer import ClientObserver
 from flo._util.api_keys import looks_like_key
 from flo.cli.common.credentials import (
+    API_KEY_FLAG,
     KEY_FLAG,
     SECRET_ENVIRONMENT,
     SECRET_FLAG,
@@ -49,7 +50,7 @@ class Settings:
     flags: dict[str, str | None] = field(default_factory=dict[str, str | None])
     config_file: str | None = None
     key_flags: dict[str, str] = field(default_factory=dict[str, str], repr=False)
-    """The values of --key and --secret-file."""
+    """The values of --api-key, --key and --secret-file."""
     credentials: Credentials = field(default_factory=Credentials)
     cluster_identity: str | None = None
 
@@ -78,7 +79,7 @@ def global_options(command: _C) -> _C:
     for setting in reversed(settings_of(["client"])):
         command = option_of(setting, expose_value=False, callback=_keep(setting))(command)
         if setting.name == "key_file":
-            command = _KEY_OPTION(_SECRET_OPTION(command))
+            command = _API_KEY_OPTION(_KEY_OPTION(_SECRET_OPTION(command)))
     return config_option(command)
 
 
@@ -89,7 +90,8 @@ def idempotency_option(*names: str, text: str) -> Callable[[_C], _C]:
     def check(_ctx: click.Context, _param: click.Parameter, value: str | None) -> str | None:
         if value is not None and looks_like_key(value):
             raise click.BadParameter(
-                f"here it is no API key: put that right after `flo`, or into {KEY_ENVIRONMENT}"
+                "this option takes an idempotency key, but the value is an API key: pass it with"
+                f" {API_KEY_FLAG} or {KEY_ENVIRONMENT}"
             )
         return value
 
@@ -234,7 +236,15 @@ def _keep_key(ctx: click.Context, param: click.Parameter, value: str | None) -> 
 
 _KEY_OPTION = click.option(
     KEY_FLAG,
-    "api_key",
+    "api_key_alias",
+    metavar="KEY",
+    expose_value=False,
+    callback=_keep_key,
+    hidden=True,
+    help=f"Alias of {API_KEY_FLAG}, except after a command that takes an idempotency key.",
+)
+_API_KEY_OPTION = click.option(
+    API_KEY_FLAG,
     metavar="KEY",
     expose_value=False,
     callback=_keep_key,

@@ -9,7 +9,7 @@ from flo._util.api_keys import looks_like_key
 from flo.cli.common.credentials import KEY_FLAG
 from flo.cli.common.settings import Settings, own_key_option
 from flo.cli.runs.run_inputs import label_option, read_moment
-from flo.functions.run_types import STATES
+from flo.functions._search.filters import FILTER_STATES
 
 _C = TypeVar("_C", bound=Callable[..., object])
 
@@ -29,8 +29,8 @@ state_option = click.option(
     "--state",
     "states",
     multiple=True,
-    type=click.Choice(STATES),
-    help="Only runs in this state. May be repeated.",
+    type=click.Choice(FILTER_STATES),
+    help="Only runs in this state; delayed includes blocked. May be repeated.",
 )
 
 

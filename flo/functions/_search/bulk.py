@@ -230,7 +230,8 @@ def _has_derived_id(run: wire.RunSummary) -> bool:
 
 class BulkCancel(Bulk):
     _VERB = "cancel"
-    _USUAL = _POSSIBLE = mask_of(("ready", "running", "waiting", "delayed"))
+    _USUAL = mask_of(("ready", "running", "waiting", "delayed"))
+    _POSSIBLE = _USUAL | mask_of(("blocked",))
 
     reason = b""
 

@@ -10,12 +10,16 @@ from flo.functions._store.arguments import labels_of
 from flo.functions._store.gateway import Target, name_of_target
 from flo.functions.run_types import STATES
 from flo.wire.messages.run import RunSummary
-from flo.wire.run_terms import LABELS_MAX
+from flo.wire.run_terms import LABELS_MAX, RunState
 
 TIME_MS_MIN = 10**11
 """In 1973. A smaller number is most likely unix seconds, and as `since` would match every run."""
 TIME_MS_MAX = (1 << 48) - 1
 ALL_STATES = (1 << len(STATES)) - 1
+FILTER_STATES: tuple[str, ...] = (*STATES, "blocked")
+"""Nodes store a blocked run as a delayed one with a reason, so the client selects those."""
+_BLOCKED = 1 << FILTER_STATES.index("blocked")
+_DELAYED = 1 << RunState.DELAYED
 
 
 class RunFilter(NamedTuple):
@@ -23,18 +27,32 @@ class RunFilter(NamedTuple):
 
     function: bytes = b""
     states: int = 0
-    """A bit for each `RunState`."""
+    """A bit for each of `FILTER_STATES`."""
     key: bytes = b""
     labels: tuple[bytes, ...] = ()
     since_ms: int = 0
     until_ms: int = 0
     """The run was created at `since_ms` or later, and before `until_ms`."""
 
+    @property
+    def stored_states(self) -> int:
+        """A bit for each `RunState` that a matching run can have."""
+        if self.states & _BLOCKED:
+            return (self.states & ALL_STATES) | _DELAYED
+        return self.states or ALL_STATES
+
+    @property
+    def narrows_delayed(self) -> bool:
+        """Whether a delayed run matches only if it is blocked."""
+        return self.states & (_BLOCKED | _DELAYED) == _BLOCKED
+
     def has_state(self, state: int) -> bool:
-        return not self.states or bool(self.states >> state & 1)
+        return bool(self.stored_states >> state & 1)
 
     def admits(self, run: RunSummary) -> bool:
         """Whether its state and time match."""
+        if self.narrows_delayed and run.state == RunState.DELAYED and not run.blocked:
+            return False
         is_in_time = self.since_ms <= run.created_ms < (self.until_ms or TIME_MS_MAX)
         return is_in_time and self.has_state(run.state)
 
@@ -66,13 +84,13 @@ def filter_of(
 def mask_of(states: Iterable[str]) -> int:
     wanted = [states] if isinstance(states, str) else list(states)
     for each in wanted:
-        if each not in STATES:
-            raise ValidationError(f"state of {each!r}: give one of {', '.join(STATES)}")
-    return sum(1 << number for number, state in enumerate(STATES) if state in wanted)
+        if each not in FILTER_STATES:
+            raise ValidationError(f"state of {each!r}: give one of {', '.join(FILTER_STATES)}")
+    return sum(1 << number for number, state in enumerate(FILTER_STATES) if state in wanted)
 
 
 def names_of(mask: int) -> str:
-    return ", ".join(state for number, state in enumerate(STATES) if mask >> number & 1)
+    return ", ".join(state for number, state in enumerate(FILTER_STATES) if mask >> number & 1)
 
 
 def unix_ms(name: str, at: int | datetime) -> int:

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import NamedTuple, TypeVar
 
 from flo.exceptions import NotFoundError
-from flo.functions._search.filters import ALL_STATES, RunFilter
+from flo.functions._search.filters import RunFilter
 from flo.functions._store.gateway import Gateway, short_error
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import derived_id, slot_of_id
@@ -78,15 +78,32 @@ async def read_page(
     """
     name, partition = source
     body = wire.RunList(
-        *(gateway.namespace, partition, name, wanted.states or ALL_STATES, cursor, limit),
+        *(gateway.namespace, partition, name, wanted.stored_states, cursor, limit),
         *(wanted.labels, wanted.since_ms, wanted.until_ms, detailed),
     )
     try:
         if wanted.key:
             return wire.RunPage(await _with_key(gateway, wanted, name), 0)
+        if wanted.narrows_delayed:
+            return await _narrowed_page(gateway, wanted, body)
         return await gateway.page_of_runs(body)
     except NotFoundError:  # No such run; or a deleted function has gone with its last run.
         return wire.RunPage((), 0)
+
+
+async def _narrowed_page(gateway: Gateway, wanted: RunFilter, body: wire.RunList) -> wire.RunPage:
+    """Reads a full page, since few delayed runs may be blocked. If too many match, it reads a
+    shorter page, whose cursor skips none of them.
+
+    The node's own list of blocked runs does not serve here: each replay changes its order.
+    """
+    size = ITEMS_MAX
+    while True:
+        page = await gateway.page_of_runs(body._replace(limit=size))
+        matches = [at for at, run in enumerate(page.runs) if wanted.admits(run)]
+        if len(matches) <= body.limit:
+            return page._replace(runs=tuple(page.runs[at] for at in matches))
+        size = matches[body.limit]
 
 
 async def _with_key(

@@ -4,15 +4,19 @@ import asyncio
 import json
 from concurrent.futures import ThreadPoolExecutor
 
+import httpx
 import pytest
 
+import flo
 from bench.harness.cluster_view import leaders_of
 from flo import App, RunFailedError
 from flo.cli.common import output
 from flo.cli.runs import run_bulk
 from flo.functions._search import bulk
 from flo.sync import FloClient
+from flo.wire.messages import run as wire
 from flo.wire.routing import partition_of_slot, slot_of
+from flo.wire.run_terms import BLOCKED, Next
 
 HOSTILE = "a\x1b[2J\nb"
 SHOWN = r"a\x1b[2J\nb"
@@ -64,6 +68,58 @@ def test_only_ended_runs_are_deleted(live, client, monkeypatch):
     assert live.text("run", "delete", "--function", "a", "--dry-run") == "would delete 2 runs\n"
     assert live.json("run", "delete", "--function", "a")["changed"] == 2
     assert [each.key for each in client.runs.list("a")] == ["0"]
+
+
+async def block(endpoints, namespace, count):
+    """Blocks ready runs of `a` for an hour, as a worker does that cannot replay them."""
+    async with flo.FloClient(endpoints, namespace=namespace) as client:
+        gateway = client.runs._gateway
+        slot = gateway.home(b"a")
+        take = wire.RunTake(gateway.namespace, slot, (wire.Served(b"a"),), b"w", count)
+        for task in (await gateway.write(take, slot)).tasks:
+            head = gateway.namespace, task.run, task.task, 1, b"w", Next.RELEASE.value
+            await gateway.write(wire.RunReport(*head, b"why", BLOCKED, amount=3_600_000), slot)
+
+
+def test_blocked_runs_are_selected_among_the_delayed(live, live_cluster, client, monkeypatch):
+    def keys(*options):
+        return "".join(sorted(each["key"] for each in live.json("run", "ls", *options)["runs"]))
+
+    for number in range(7):
+        client.start("a", key=str(number), delay=0 if number % 2 else "1h")
+    asyncio.run(block(live_cluster.endpoints, live.namespace, 3))
+    client.start("a", key="7")
+    blocked = ("--state", "blocked")
+    assert keys(*blocked) == "135"
+    assert keys(*blocked, "--limit", "1") == "5"
+    assert keys(*blocked, "--state", "ready") == "1357"
+    assert keys(*blocked, "--state", "delayed") == keys("--state", "delayed") == "0123456"
+    assert (keys(*blocked, "--key", "1"), keys(*blocked, "--key", "2")) == ("1", "")
+    url = f"http://{live_cluster.endpoints.split(',')[0]}/v1/runs"
+    page = httpx.get(url, params={"namespace": live.namespace, "state": "blocked"}, trust_env=False)
+    assert sorted(each["key"] for each in page.json()["runs"]) == ["1", "3", "5"]
+    assert [live("run", verb, *blocked).exit_code for verb in ("retry", "delete")] == [2, 2]
+    monkeypatch.setattr(bulk, "PAGE_RUNS", 1)
+    assert live.text("run", "cancel", *blocked) == "cancelled 3 runs\n"
+    assert keys("--state", "cancelled") == "135"
+
+
+def test_functions_are_listed_and_deleted(live, client):
+    app = App("shop", edition=2)
+
+    @app.function(every="0 0 29 2 *")
+    async def report() -> None: ...
+
+    client.new_worker(app).announce()
+    client.start(report)
+    rows = [line.split("\t") for line in live.text("function", "ls").splitlines()]
+    assert rows == [["a", "-", "active", *"00000"], ["report", "shop", "active", *"10000"]]
+    assert live.json("function", "list", "--limit", "1")["more"]
+    assert live.json("function", "delete", "report") == {"function": "report", "deleted": True}
+    (listed,) = live.json("function", "ls", "r")["functions"]
+    assert (listed["function"], listed["deleted"], listed["counts"]["ready"]) == ("report", True, 1)
+    assert client.schedules.list() == []
+    assert live("function", "delete", "missing").exit_code == 1
 
 
 def test_runs_are_cancelled_and_retried_with_progress(live, client, monkeypatch):

@@ -105,6 +105,9 @@ def _functions(run):
     run("projection ls")
     for verb in ("get", "pause", "resume", "rebuild", "cancel", "delete"):
         run(f"projection {verb}", "count")
+    if run.has("function ls"):
+        run("function ls")
+        run("function delete", "report")
 
 
 def _deploys(run):

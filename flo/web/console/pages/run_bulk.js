@@ -26,7 +26,7 @@ const CANCEL = {
   verb: "Cancel",
   done: "Cancelled",
   usual: UNFINISHED,
-  possible: UNFINISHED,
+  possible: [...UNFINISHED, "blocked"],
   text: "Child runs that no other run waits for are cancelled too.",
 };
 

@@ -100,6 +100,7 @@ export function Filters({ route, functions }) {
   const states = [
     ["", "All states"],
     ...Object.keys(STATES).map((each) => [each, each.replace("_", " ")]),
+    ["blocked", "blocked"],
     [FAILED.join(","), "failed or timed out"],
   ];
   return html`<div class="bar filters">

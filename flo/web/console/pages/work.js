@@ -14,12 +14,11 @@ import { readWorkers, takesWork } from "./workers.js";
 const ROWS_MAX = 6;
 const QUEUES_MAX = 1000;
 
-/** Blocked runs are delayed ones, which the list marks. */
 const COUNTS = [
   { title: "Ready", field: "ready", state: "ready" },
   { title: "Running", field: "running", state: "running", tone: "busy" },
   { title: "Failed", field: "failed", state: FAILED.join(","), tone: "critical" },
-  { title: "Blocked", field: "blocked", state: "delayed", tone: "critical" },
+  { title: "Blocked", field: "blocked", state: "blocked", tone: "critical" },
 ];
 
 const sum = (rows, field) => rows.reduce((total, row) => total + row[field], 0);
