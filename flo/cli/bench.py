@@ -24,9 +24,9 @@ def need_benches() -> None:
         return
     else:
         problem = (
-            f"`import bench` finds {spec.origin or 'a directory'}, not the benches of Flo. Rename"
-            " that module, or run Python where it is not found: `flo` and `python -P` leave out the"
-            " current directory"
+            f"`import bench` finds {spec.origin or 'a directory'} instead of Flo's benchmarks. "
+            "Rename that module, or keep it off Python's path: `flo` and `python -P` do not "
+            "search the current directory"
         )
     echo(f"flo: {problem}", err=True)
     raise SystemExit(EXIT_FAILED)
@@ -48,7 +48,7 @@ class _Benches(Group):
 
     def invoke(self, ctx: click.Context) -> object:
         if platform.system() != "Linux":
-            ctx.fail("the benches need Linux: run them in a container or a VM")
+            ctx.fail("the benchmarks need Linux: run them in a container or a VM")
         try:
             return super().invoke(ctx)
         except KeyboardInterrupt:
@@ -66,10 +66,10 @@ def _commands() -> Mapping[str, click.Command]:
     "bench", cls=_Benches, context_settings={"show_default": True, "max_content_width": 100}
 )
 def bench_group() -> None:
-    """Measure this machine, your cluster, or other systems.
+    """Benchmark this machine, your cluster, or other systems.
 
-    Each bench starts its own nodes in a temporary directory, and stops them again. Only `run` takes
-    a running cluster, and only from the option --host.
+    Each benchmark starts its own nodes in a temporary directory, and stops them afterwards. Only
+    `run` can use an existing cluster, and only if you pass --host.
 
     \b
     This machine, in half a minute:

@@ -21,24 +21,46 @@ _ROUNDS_MAX = 50_000
 @click.command("chaos")
 @duration_option(
     "--duration",
-    f"No fault begins later; from 1s to {_HOURS_MAX}h. [60s, or no limit with --rounds]",
+    f"How long to inject faults, from 1s to {_HOURS_MAX}h. [60s, or no limit with --rounds]",
     metavar="S",
     least=1_000,
     most=_HOURS_MAX * 3_600_000,
 )
-@number_option("--rounds", "N", f"End after N rounds; at most {_ROUNDS_MAX}.", most=_ROUNDS_MAX)
 @number_option(
-    "--seed", "N", "The same seed gives the same faults. [random]", least=0, most=(1 << 53) - 1
+    "--rounds", "N", f"Stop after N rounds of faults; at most {_ROUNDS_MAX}.", most=_ROUNDS_MAX
 )
-@click.option("--faults", metavar="GROUPS", multiple=True, help="As kill,cut. [all possible]")
-@click.option("--loads", metavar="LOADS", multiple=True, help="As keys,queues. [all]")
-@click.option("--plant", metavar="DEFECT", help="Give the nodes a defect, to see the run fail.")
-@click.option("--list", "lists", is_flag=True, help="Print the faults, loads and defects.")
+@number_option(
+    "--seed",
+    "N",
+    "Random seed; the same seed produces the same faults. [random]",
+    least=0,
+    most=(1 << 53) - 1,
+)
+@click.option(
+    "--faults",
+    metavar="GROUPS",
+    multiple=True,
+    help="Fault groups to inject, for example kill,cut. [all available]",
+)
+@click.option(
+    "--loads",
+    metavar="LOADS",
+    multiple=True,
+    help="Workloads to run, for example keys,queues. [all]",
+)
+@click.option(
+    "--plant",
+    metavar="DEFECT",
+    help="Enable a deliberate bug in the nodes, to confirm that the checks detect it.",
+)
+@click.option(
+    "--list", "lists", is_flag=True, help="List the available faults, workloads and defects."
+)
 @click.option(
     "--hurt",
     metavar="FILE",
     type=click.Path(readable=False, path_type=Path),
-    help="Hurt the cluster at --host, with the commands of this TOML file.",
+    help="Inject faults into the existing cluster at --host, using the commands in this TOML file.",
 )
 @click.option(
     "--out",
@@ -46,29 +68,29 @@ _ROUNDS_MAX = 50_000
     type=click.Path(file_okay=False, path_type=Path),
     help="A new or empty folder for the report and the nodes' data. [flo-chaos-SEED]",
 )
-@click.option("--keep", is_flag=True, help="Keep histories, logs and data of a good run too.")
+@click.option("--keep", is_flag=True, help="Keep histories, logs and data even if the run passes.")
 @click.option("--json", "as_json", is_flag=True, help="The same as --format json.")
 @global_options
 @pass_settings
 def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> None:  # noqa: ANN401
-    """Break a cluster under load, and check every answer.
+    """Inject faults into a cluster under load, and verify every response.
 
     Starts a cluster of its own. While clients use all primitives, it kills and freezes nodes, cuts
-    links, fills disks, cuts the power, sets clocks and changes members. Then it heals everything,
-    checks what the clients were told, and writes a report. Only with --hurt does it touch another
-    cluster. docs/reference/chaos.md is the manual.
+    links, fills disks, cuts the power, skews clocks and changes members. Then it heals everything,
+    checks the responses that clients received, and writes a report. Only with --hurt does it touch
+    another cluster. docs/reference/chaos.md is the manual.
 
-    The groups lasting-links and lasting-disks keep a long round trip, a broken link or slow syncs
-    for 10 s or more, and kill a node halfway. While a majority is connected, every partition must
+    The groups lasting-links and lasting-disks sustain high latency, a broken link or slow syncs for
+    10 s or more, and kill a node halfway. While a majority is connected, every partition must
     commit within 1 s + 6 round trips + 4 syncs after the kill (6 syncs before it), plus the
-    measured time in which the machine did not run the nodes. These groups have their turn after all
-    others, so a short run may end before it.
+    measured time in which the machine did not run the nodes. These groups come after all others, so
+    a short run may not reach them.
 
-    A good run leaves only the report; any other also histories, logs, data and repeat.sh. The first
-    Ctrl-C ends the faults, and the run is checked; a second one cancels it.
+    A passing run keeps only the report; any other run also keeps histories, logs, data and
+    repeat.sh. The first Ctrl-C ends the faults, and the run is checked; a second one cancels it.
 
-    The exit code is 0 if all is good, 1 if a guarantee was broken, and 3 if the run proves nothing
-    or cannot start.
+    The exit code is 0 if all checks pass, 1 if a guarantee was violated, and 3 if the run is
+    inconclusive or cannot start.
 
     \b
     JSON: {"format", "verdict", "seed", "command", "release", "machine", "cluster", "began",

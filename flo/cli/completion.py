@@ -26,5 +26,5 @@ def completion_command(ctx: click.Context, shell: str) -> None:
     Example: eval "$(flo completion bash)"
     """
     kind = get_completion_class(shell)
-    assert kind is not None, "click knows the shells of the choice"
+    assert kind is not None, "click has no completion support for this shell"
     echo_unescaped(kind(ctx.find_root().command, {}, PROGRAM, VARIABLE).source())

@@ -20,10 +20,10 @@ from flo.wire.messages.access import KEY_TTL_MS_MAX, PAGE_MAX, RIGHTS
 _KEY_HEADER = ("NAME", "ALLOW", "NAMESPACE", "CREATED", "BY", "EXPIRES", "USED")
 _AUDIT_HEADER = ("TIME", "WHO", "ACTION", "NAMESPACE", "NAME", "DETAIL", "FROM", "DOOR", "NODE")
 _COLOURS = {"expired": "red", "admin": "yellow"}
-_IS_OPEN = "the cluster is open: clients without a valid key may do everything"
+_IS_OPEN = "the cluster is open: clients without a valid API key have full access"
 _BY_SECRET = (
-    "for admin access, give --secret-file with the cluster's secret, on a node's machine or over"
-    " TLS; nodes that have no secret need a restart with one"
+    "for admin access, pass --secret-file with the cluster's secret, on a node's machine or over "
+    "TLS; if the nodes have no secret, restart them with one"
 )
 
 
@@ -45,7 +45,7 @@ def key_group() -> None:
     "--allow",
     required=True,
     type=click.Choice(list(RIGHTS)),
-    help="Permission of the key; each includes those before it.",
+    help="Permission of the key; write includes read, and admin includes both.",
 )
 @duration_option(
     "--expires", "Seconds until the key expires. [never]", metavar="S", most=KEY_TTL_MS_MAX
@@ -60,7 +60,8 @@ def create(
 
     The key is limited to the namespace of the option --namespace; without that option it has access
     to all namespaces, whatever FLO_NAMESPACE says. From then on every client needs a key. With
-    --keep-open that begins with flo key require, so that keys can be handed out first.
+    --keep-open, keys are not required until you run flo key require, so you can distribute them
+    first.
 
     \b
     JSON: {"name", "key", "required", "unconfirmed": [ids]}; required: whether clients need a key
@@ -79,12 +80,18 @@ def create(
             )
         except FloError as error:
             if error.outcome == "unknown" and settings.output_format == "text":
-                _say(f"if `flo key list` shows {name}, nobody has that key: remove it, and repeat")
+                _say(
+                    f"if `flo key list` shows {name}, the key was created but its value is lost: "
+                    "remove it, and create it again"
+                )
             raise
         try:
             output.print_result(asdict(made), made.key, settings.output_format)
         except OSError:
-            _say(f"the key {name} exists, but nobody has it: remove it, and repeat")
+            _say(
+                f"the key {name} was created, but its value could not be printed: remove it, and "
+                "create it again"
+            )
             raise
         if settings.output_format == "text":
             _advise(made, before, manages=allow == "admin" and namespace is None)
@@ -95,9 +102,11 @@ def create(
 
 def _advise(made: NewKey, before: KeyListResult, *, manages: bool) -> None:
     if output.is_terminal("stdout"):
-        _say("store the key now, as it is not shown again; commands take it from FLO_KEY")
+        _say("store the key now, as it is not shown again; commands read it from FLO_KEY")
     if made.unconfirmed:
-        _say(f"{_late(made.unconfirmed)}: the key may be refused there for now")
+        _say(
+            f"{_late(made.unconfirmed)}: the new key may be refused there until the change arrives"
+        )
     if not made.required:
         _say(f"{_IS_OPEN}, until `flo key require`")
     elif not before.required:
@@ -132,7 +141,7 @@ def list_keys(settings: Settings) -> None:
         if not found.required:
             _say(_IS_OPEN)
         elif not found.keys:
-            _say("there are no keys, and clients need one")
+            _say("there are no keys, but the cluster requires clients to have an API key")
         return EXIT_OK
 
     with_client(settings, work)
@@ -158,8 +167,9 @@ def _key_row(key: KeyInfo) -> tuple[str, ...]:
 def remove(settings: Settings, name: str) -> None:
     """Revoke the key NAME, and close its connections.
 
-    Returns when all connected nodes have done so, and names the others; repeat it to ask them
-    again. The exit code is 1 if there is no such key, and was none within the last hour.
+    Returns when all connected nodes have revoked the key, and lists the nodes that have not
+    confirmed; repeat the command to check them again. The exit code is 1 if no such key has existed
+    within the last hour.
 
     \b
     JSON: {"name", "required", "unconfirmed": [ids]}
@@ -172,9 +182,11 @@ def remove(settings: Settings, name: str) -> None:
         change = await client.keys.remove(name)
         output.print_result({"name": name, **asdict(change)}, "removed", settings.output_format)
         if settings.output_format == "text":
-            _say_if_late(change.unconfirmed, "the key may still work there")
+            _say_if_late(change.unconfirmed, "the revoked key may still work there")
             if not change.required:
-                _say(f"{_IS_OPEN}, also those of {name}, until `flo key require`")
+                _say(
+                    f"{_IS_OPEN}, including those that used {name}, until you run `flo key require`"
+                )
         return EXIT_OK
 
     with_client(settings, work)
@@ -187,7 +199,7 @@ def remove(settings: Settings, name: str) -> None:
 def require(settings: Settings, *, off: bool) -> None:
     """Refuse clients without a key from now on.
 
-    This follows flo key create --keep-open, when all clients have their keys.
+    Run this after flo key create --keep-open, once all clients have their keys.
 
     \b
     JSON: {"required", "unconfirmed": [ids]}
@@ -202,7 +214,7 @@ def require(settings: Settings, *, off: bool) -> None:
         text = "every client needs a key" if change.required else _IS_OPEN
         output.print_result(asdict(change), text, settings.output_format)
         if settings.output_format == "text":
-            _say_if_late(change.unconfirmed, "the change may not be in force there")
+            _say_if_late(change.unconfirmed, "the change may not have taken effect there")
             if change.required and not before.required:
                 _say_if_unmanaged(before)
         return EXIT_OK
@@ -217,8 +229,8 @@ def require(settings: Settings, *, off: bool) -> None:
 def audit_command(settings: Settings, limit: int) -> None:
     """Show the audit log, newest first.
 
-    The log has changes of keys and settings, and what was purged, deleted or imported with the
-    admin permission. Reading it needs that permission in all namespaces, or --secret-file.
+    The log records changes to API keys and settings, and what was purged, deleted or imported with
+    the admin permission. Reading it needs that permission in all namespaces, or --secret-file.
 
     \b
     JSON: {"records": [{"time_ms", "who", "address", "door", "node", "action", "namespace", "name",
@@ -236,7 +248,7 @@ def audit_command(settings: Settings, limit: int) -> None:
             output.print_rows(_AUDIT_HEADER, map(_audit_row, records))
             output.print_more(limit, "records", more=more)
         elif output.is_terminal("stdout"):
-            _say("the audit has no records")
+            _say("the audit log has no records")
         return EXIT_OK
 
     with_client(settings, work)
@@ -266,12 +278,12 @@ def _has_expired(key: KeyInfo) -> bool:
 def _say_if_unmanaged(found: KeyListResult) -> None:
     admins = [each for each in found.keys if each.allow == "admin" and each.namespace is None]
     if all(map(_has_expired, admins)):
-        _say(f"no key may manage keys: {_BY_SECRET}")
+        _say(f"no API key has permission to manage keys: {_BY_SECRET}")
 
 
 def _say_if_late(nodes: tuple[int, ...], consequence: str) -> None:
     if nodes:
-        _say(f"{_late(nodes)}: {consequence}. Repeat the command to ask again")
+        _say(f"{_late(nodes)}: {consequence}. Repeat the command to check again")
 
 
 def _late(nodes: tuple[int, ...]) -> str:

@@ -113,7 +113,7 @@ class Supervisor:
                 self._stop(0 if is_asked else code if code >= 0 else EXIT_FAILED)
                 return
             pause_s = backoff.note_crash()
-            logger.error("member %d %s: it starts again in %g s", number, ending, pause_s)
+            logger.error("member %d %s: restarting it in %g s", number, ending, pause_s)
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._stopping.wait(), pause_s)
 

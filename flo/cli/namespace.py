@@ -44,9 +44,9 @@ def namespace_group() -> None:
 @global_options
 @pass_settings
 def list_namespaces(settings: Settings, limit: int) -> None:
-    """List the namespaces that have anything, with their settings.
+    """List the namespaces that are in use, with their settings.
 
-    HISTORY is how much each key keeps of its earlier versions.
+    HISTORY is the number of bytes of earlier versions that each key keeps.
 
     \b
     JSON: {"namespaces": [{"namespace", "history_bytes", "complete"}], "more"};
@@ -92,7 +92,7 @@ def _fields(each: NamespaceInfo) -> dict[str, object]:
 
 def _history(each: NamespaceInfo) -> str:
     text = "64 versions" if each.history_bytes is None else _size(each.history_bytes)
-    return text if each.complete else f"{text}, less in some partitions: set it again"
+    return text if each.complete else f"{text}, less in some partitions: repeat `flo namespace set`"
 
 
 def _size(nbytes: int) -> str:
@@ -127,8 +127,8 @@ def set_namespace(settings: Settings, name: str, *, history_bytes: int) -> None:
     """Change the settings of namespace NAME, in all partitions.
 
     A key keeps the newest of its last 64 versions that fit in --history-bytes; each counts as at
-    least 1 KiB. Keys that have more lose it with their next write. With 0, a deleted key keeps
-    nothing either. If the command fails, repeat it: some partitions may lack the setting.
+    least 1 KiB. A longer history is trimmed at the key's next write. With 0, deleted keys keep no
+    history either. If the command fails, repeat it: some partitions may lack the setting.
 
     \b
     JSON: {"namespace", "history_bytes"}
@@ -154,7 +154,8 @@ def set_namespace(settings: Settings, name: str, *, history_bytes: int) -> None:
     metavar="N",
     required=True,
     callback=max_bytes_of,
-    help="Size of its keys, queues, streams and runs, such as 10GiB; 0: no limit.",
+    help="Maximum total size of the namespace's keys, queues, streams and runs, such as "
+    "10GiB; 0: no limit.",
 )
 @global_options
 @pass_settings
@@ -162,8 +163,8 @@ def limit_namespace(settings: Settings, name: str, *, max_bytes: int) -> None:
     """Limit the size of namespace NAME.
 
     At the limit, writes that add data are refused; consumers, deletes and running work continue.
-    The limit is approximate. This needs the right admin in all namespaces. If the command fails,
-    repeat it: some partitions may lack the limit.
+    The limit is approximate. This needs the admin permission in all namespaces. If the command
+    fails, repeat it: some partitions may lack the limit.
 
     \b
     JSON: {"namespace", "max_bytes"}
@@ -189,8 +190,8 @@ def limit_namespace(settings: Settings, name: str, *, max_bytes: int) -> None:
 def usage(settings: Settings, name: str | None, limit: int) -> None:
     """Print the size and limit of namespace NAME, or of all, largest first.
 
-    Nodes count in the background. The command waits for their first count, which takes a while
-    with millions of keys. Later it may print an earlier count, and says so.
+    Nodes count the sizes in the background. The command waits for their first count, which takes a
+    while with millions of keys. Later it may print an earlier count, and says so.
 
     \b
     JSON: {"namespaces": [{"namespace", "used_bytes", "key_bytes", "queue_bytes", "stream_bytes",
@@ -226,7 +227,7 @@ def usage(settings: Settings, name: str | None, limit: int) -> None:
 def _usage_row(each: NamespaceUsage) -> tuple[str, ...]:
     limit = size(each.max_bytes) if each.max_bytes else "none"
     if not each.complete:
-        limit += ", not in all partitions: set it again"
+        limit += ", not in all partitions: repeat `flo namespace limit`"
     elif each.max_bytes and each.used_bytes >= each.max_bytes:
         limit += ", reached"
     sizes = (each.key_bytes, each.queue_bytes, each.stream_bytes, each.run_bytes, each.used_bytes)

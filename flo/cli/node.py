@@ -56,7 +56,7 @@ def _node_options(command: _C) -> _C:
 @click.option(
     "--repair",
     is_flag=True,
-    help="Has no effect: a node with an empty directory gets new copies by itself.",
+    help="Has no effect: a node with an empty data directory fetches its replicas automatically.",
 )
 @click.option("--print-config", is_flag=True, help="Print the settings as TOML and exit.")
 @click.option(EXIT_WITH_PARENT, is_flag=True, hidden=True)
@@ -74,8 +74,9 @@ def node_command(
 ) -> None:
     """Run one node in the foreground until SIGTERM or Ctrl-C.
 
-    Brackets show the default and the environment variable. Options override variables, and these
-    the file. docs/reference/settings.md has all settings, also those without an option.
+    Brackets show the default and the environment variable. Options override environment variables,
+    which override the configuration file. docs/reference/settings.md has all settings, also those
+    without an option.
 
     \b
     Example: flo node --listen 0.0.0.0:9000 --data-dir /var/lib/flo \\
@@ -171,8 +172,8 @@ def _refuse_pipes(given: Given, chosen: Configuration) -> None:
             is_pipe |= bool(path) and Path(str(path)).is_fifo()
         if is_pipe:
             raise ConfigurationError(
-                f"with several processes, each member reads {path} at each of its starts, which a"
-                f" pipe or a file descriptor does not allow: name a regular file [{source}]"
+                f"{path} must be a regular file, not a pipe or file descriptor: with several "
+                f"processes, each member reads it whenever it starts [{source}]"
             )
 
 

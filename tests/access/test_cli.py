@@ -54,7 +54,7 @@ async def test_from_the_first_key_to_its_removal(tmp_path):
         (key,) = made.stdout.splitlines()
         assert "every client needs a key" in made.stderr
         assert "--secret-file" in made.stderr
-        assert "Give it with FLO_KEY" in (await flo("kv get a", 3)).stderr
+        assert "Pass an API key with FLO_KEY" in (await flo("kv get a", 3)).stderr
         assert "No node answered" not in (await flo("doctor", 3)).stderr
         assert "withdrawn" in (await flo("kv get a --key flo_wrong", 3)).stderr
         await flo("kv set a 1 -n shop", FLO_KEY=key)
@@ -88,7 +88,7 @@ async def test_from_the_first_key_to_its_removal(tmp_path):
 
         await flo("key require --off", **inside)
         assert "is open" in (await flo("key create new --allow read --keep-open")).stderr
-        assert "also those of new" in (await flo("key remove new")).stderr
+        assert "including those that used new" in (await flo("key remove new")).stderr
         assert (await flo("key require")).output == "every client needs a key\n"
 
 
@@ -100,7 +100,7 @@ async def test_key_files_are_read_as_people_save_them_and_a_misplaced_key_is_not
             await flo("kv set a 1 --key-file key")
     in_url = await commands_at(f"flo://:{key}@{nodes.endpoint()}")("kv get a", 2)
     printed = CliRunner().invoke(main, ["node", "--print-config"], env={"FLO_KEY_FILE": key})
-    assert ("FLO_KEY" in in_url.output, "has an API key" in printed.output) == (True, True)
+    assert ("FLO_KEY" in in_url.output, "like an API key" in printed.output) == (True, True)
     assert key not in in_url.output + printed.output
 
 
@@ -214,15 +214,15 @@ KEY = new_key()
         ("kv get a --api-key=", "is empty"),
         ("--key k run cancel --function f --api-key KEY", "--key and --api-key each"),
         ("kv get a --key=", "is empty"),
-        ("kv get a --key x --secret-file secret", "--key and --secret-file each give a key"),
+        ("kv get a --key x --secret-file secret", "--key and --secret-file each specify"),
         ("kv get a --key-file missing", "cannot read missing"),
         ("kv get a --key-file KEY", "cannot read the file"),
         ("kv get a --key-file long", "longer than 4096"),
         ("kv get a --key-file secret", "2 lines"),
-        ("kv get a --secret-file short", "no cluster's secret"),
+        ("kv get a --secret-file short", "not a valid cluster secret"),
         ("kv get a --tls-ca key", "no PEM certificate"),
         ("kv get a --tls-ca missing", "No such file"),
-        ("kv get a --tls-key key", "give --tls-cert"),
+        ("kv get a --tls-key key", "pass --tls-cert"),
         ("kv get a --tls-cert key", "without a password"),
         ("run start f --key KEY", "is an API key: pass it with --api-key"),
         ("event emit e --key KEY", "is an API key: pass it with --api-key"),

@@ -64,7 +64,7 @@ async def test_a_backup_needs_no_space_for_its_trial(tmp_path, monkeypatch, has_
         with monkeypatch.context() as patch:
             _no_space_for_states(patch, backups if has_tmpdir else "/")
             ran = await node.create(backups)
-    assert ("not restored on trial" not in ran.stderr) == has_tmpdir
+    assert ("skipped the trial restore" not in ran.stderr) == has_tmpdir
     assert await has(backups, VALUES)
 
 

@@ -59,7 +59,7 @@ async def test_three_nodes_are_read_at_followers_also_with_one_down_but_not_with
             ran = await cluster.flo("--timeout", 1500, "backup", "create", tmp_path / "none")
     assert ran.exit_code == 3
     assert "partition" in ran.stderr
-    assert "most replicas of each partition" in ran.stderr
+    assert "a majority of each partition's replicas" in ran.stderr
     assert not any(map(_is(SnapshotTake), requests)), "it fails before the long part"
     assert not list((tmp_path / "none").iterdir())
 
@@ -126,7 +126,7 @@ async def test_a_node_may_die_or_restart_at_each_stage(tmp_path, is_sample):
                     ran = await cluster.create(backups)
                 assert hook.done
                 assert await has(backups, values), backups.name
-                assert stage != "digest" or "gave no digest" in ran.stderr
+                assert stage != "digest" or "sent no checksum" in ran.stderr
                 if fault is kill:
                     await cluster.start(hook.done[0].node)
 

@@ -86,7 +86,7 @@ def test_an_interrupted_export_goes_on_with_its_own_cut(made, tmp_path):
     assert "is an export of the restore point of" in ran.stderr
     file.write_bytes(whole.replace(b', "from_backup": 1', b""))
     ran = flo("export", file, "--from", made.backup, "--resume")
-    assert "is an export of a running cluster: leave out --from" in ran.stderr
+    assert "is an export of a running cluster: omit --from" in ran.stderr
 
 
 async def test_a_running_cluster_does_not_complete_the_export_of_a_cut(tmp_path):
@@ -96,7 +96,7 @@ async def test_a_running_cluster_does_not_complete_the_export_of_a_cut(tmp_path)
         await at(nodes, "export", file, "--from", tmp_path / "backup")
         ran = await at(nodes, "export", file, "--resume")
     assert ran.exit_code == 2
-    assert "name a backup that has it with --from" in ran.stderr
+    assert "pass --from with a backup that has this restore point" in ran.stderr
 
 
 def test_mistakes_are_named_and_write_no_file(made, tmp_path):
@@ -115,8 +115,8 @@ def test_mistakes_are_named_and_write_no_file(made, tmp_path):
         (("export", file, "--at", "2h ago"), 2, "with --from"),
         (("export", file, "--from", made.backup, "-n", "n" * 300), 2, "namespace"),
         (("import", tmp_path), 1, "has no complete backup"),
-        (("import", file, "--at", "2h ago"), 2, "name the backup"),
-        (("import", made.backup, "--partial"), 2, "--partial is for files"),
+        (("import", file, "--at", "2h ago"), 2, "pass the backup's directory"),
+        (("import", made.backup, "--partial"), 2, "--partial applies only to export files"),
     ):
         ran = flo(*words)
         assert (ran.exit_code, message in ran.stderr) == (code, True), (words, ran.stderr)

@@ -213,7 +213,7 @@ async def test_it_goes_on_when_the_log_has_outrun_its_snapshots(node, backups, m
 @pytest.mark.parametrize("command", ["create", "follow"])
 async def test_keep_needs_a_unit(node, backups, command):
     ran = await node.flo("backup", command, backups, "--keep", "7")
-    assert (ran.exit_code, "with a unit" in ran.stderr) == (2, True)
+    assert (ran.exit_code, "include a unit" in ran.stderr) == (2, True)
 
 
 async def test_cuts_go_on_while_the_next_set_is_copied_and_old_sets_go(node, backups):
@@ -328,5 +328,5 @@ async def test_check_finds_no_fault_while_sets_are_written_and_deleted(node, bac
         await next_cut()
         while sum(not each.previous for each in follower.cuts) < 4:
             ran = await node.flo("backup", "check", backups)
-            assert ran.exit_code == 0 or "was deleted meanwhile" in ran.stderr, ran.stderr
+            assert ran.exit_code == 0 or "was deleted during the check" in ran.stderr, ran.stderr
     assert len(_shape(backups)) <= 2

@@ -51,7 +51,7 @@ def test_a_module_of_the_user_is_not_taken_for_the_benches(tmp_path: Path) -> No
     command = [sys.executable, "-m", "flo", "bench", "run"]
     ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert (ran.returncode, ran.stdout) == (3, "")
-    assert "not the benches of Flo. Rename that module" in ran.stderr
+    assert "instead of Flo's benchmarks. Rename that module" in ran.stderr
 
 
 def test_help_names_the_command_as_it_was_called() -> None:
@@ -144,7 +144,7 @@ async def test_a_key_that_could_not_clean_up_is_refused_first(tmp_path: Path) ->
         key = await nodes.create_key("web", "write", "shop")
         run = ("bench", "run", "--host", nodes.endpoint())
         for more, code, advice in (
-            ((), 3, "Give it with FLO_KEY"),
+            ((), 3, "Pass an API key with FLO_KEY"),
             (("--key", key), 2, "name its namespace with --namespace"),
             (("--key", key, "-n", "shop", "--operations", "enqueue"), 2, "admin permission"),
         ):

@@ -41,7 +41,7 @@ def test_a_taken_port_is_told_before_anything_is_installed(
         check=False,
     )
     assert ran.returncode != 0
-    assert f"port {taken_port} is taken (node {node} wants it for {use})" in ran.stderr
+    assert f"port {taken_port} is taken (node {node} needs it to listen for {use})" in ran.stderr
     assert not environment.exists()
 
 

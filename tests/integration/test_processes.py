@@ -158,7 +158,7 @@ async def check_a_killed_member(machine):
         await until(lambda: 'flo_ready{member_id="2"} 0.0' in http(public, "/metrics")[1])
     await until(lambda: pid_of(machine, 1) != second)
     await until_ready(machine, 1)
-    assert "ERROR member 1 was killed by SIGKILL: it starts again in 0 s" in log_of(machine)
+    assert "ERROR member 1 was killed by SIGKILL: restarting it in 0 s" in log_of(machine)
     assert pid_of(machine, 0) == first
 
 
@@ -213,7 +213,7 @@ async def test_three_machines_grow_lose_one_and_shrink(tmp_path):
                 await until(lambda m=machine: "this member was removed" in log_of(machines, m))
                 assert runs(supervisor)
                 await restart(machines, machine, 1)
-                assert "it starts again" not in log_of(machines, machine)
+                assert "restarting it" not in log_of(machines, machine)
             await machines.settled()
             await traffic.more(20)
         assert traffic.account.refused == 0
@@ -265,4 +265,4 @@ def test_a_file_that_members_cannot_read_again_is_refused(tmp_path, option, text
         options = {"capture_output": True, "text": True, "timeout": 60, "env": child_environment()}
         refused = subprocess.run(command, input=text, check=False, **options)
     assert refused.returncode == 2
-    assert f"name a regular file [{option}]" in refused.stderr
+    assert f"reads it whenever it starts [{option}]" in refused.stderr

@@ -33,11 +33,11 @@ _SECOND_MS = 1000
 
 @click.group("backup", cls=Group, commands=[check, list_sets])
 def backup_group() -> None:
-    """Back a running cluster up to a directory, and check backups.
+    """Back up a running cluster to a directory, and check backups.
 
-    A backup shows all partitions at one moment, its restore point or cut. flo restore makes a new
-    cluster from it. With API keys, a backup needs the admin permission in all namespaces.
-    docs/operate/backup.md is the manual.
+    A backup captures all partitions at one moment, its restore point (called a cut in the output).
+    flo restore creates a new cluster from it. With API keys, a backup needs the admin permission in
+    all namespaces. docs/operate/backup.md is the manual.
 
     \b
     Example: flo backup create backups
@@ -48,14 +48,14 @@ def backup_group() -> None:
 @click.argument("directory", metavar="DIR", type=DIRECTORY)
 @duration_option(
     "--keep",
-    "Delete the backups in DIR that are older, as 7d. [never]",
+    "Delete backups in DIR that are older than this, for example 7d. [never]",
     metavar="AGE",
     least=_SECOND_MS,
     most=_KEEP_MS_MAX,
 )
 @duration_option(
     "--expect-every",
-    "Seconds between backups; flo doctor reports one that is an hour late.",
+    "Expected seconds between backups; flo doctor reports a backup that is an hour late.",
     metavar="S",
     least=_SECOND_MS,
     most=EVERY_MS_MAX,
@@ -65,9 +65,9 @@ def backup_group() -> None:
 def create(settings: Settings, directory: Path, keep: int | None, expect_every: int | None) -> None:
     """Add a complete backup to DIR.
 
-    The cluster stays in use; writes are held back twice, for 150 ms plus two round trips at most.
-    The backup is restored on trial before it counts, if DIR or TMPDIR has space for a partition.
-    After an interruption, the same command resumes the backup.
+    The cluster stays available; writes pause twice, for at most 150 ms plus two round trips. A
+    trial restore verifies the backup before it is marked complete, if DIR or TMPDIR has space for a
+    partition. After an interruption, the same command resumes the backup.
 
     \b
     JSON: {"manifest", "at_ms", "bytes", "deleted_sets"}
@@ -89,8 +89,8 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
             warn(f"the backup is complete, but the cluster's metrics do not show it: {error}")
         if not all(each.digest for each in cut.parts):
             warn(
-                "the backup is complete, but a leader gave no digest of its state, so"
-                " `flo backup check --replay` cannot compare all partitions"
+                "the backup is complete, but a partition leader sent no checksum of its state, "
+                "so `flo backup check --replay` cannot compare all partitions"
             )
         document = _document(cut)
         text = f"backed up the cut of {moment(cut.at_ms)} to {cut.path.parent}"
@@ -169,7 +169,7 @@ def follow(settings: Settings, directory: Path, every: int, keep: int) -> None:
 @global_options
 @pass_settings
 def forget(settings: Settings) -> None:
-    """Tell the cluster to expect no further backup, which ends the finding backup_late.
+    """Stop expecting regular backups, which clears the backup_late finding.
 
     No file is deleted.
 

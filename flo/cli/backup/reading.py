@@ -21,8 +21,8 @@ from flo.cli.common import output
 from flo.cli.common.settings import Settings, global_options, pass_settings
 
 ADVICE = (
-    "Fetch it again from another copy, or choose an earlier restore point with --at."
-    " As a last resort, `flo restore --salvage` saves what is readable"
+    "Fetch the file from another copy of the backup, or choose an earlier restore point with "
+    "--at. As a last resort, `flo restore --salvage` recovers the readable data"
 )
 _FAULTS_MAX = 20
 
@@ -73,7 +73,7 @@ def list_sets(settings: Settings, directory: Path) -> None:
 @global_options
 @pass_settings
 def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) -> None:
-    """Verify that DIR can be restored; exit code 1 names the damaged files.
+    """Verify that DIR can be restored; list damaged files and exit with 1 if not.
 
     It verifies every file and row, restores a few partitions at a time into TMPDIR, and compares
     the states with those that the nodes had. With --at it checks
@@ -100,7 +100,9 @@ def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) 
         nbytes = sum(each for each, (first, *_) in zip(sizes, sets, strict=True) if first.exists())
         sets = [each for each in sets if each[0].exists()]
         if not sets:
-            raise BackupError(f"what was checked in {directory} was deleted meanwhile: check again")
+            raise BackupError(
+                f"the backup in {directory} was deleted during the check: run the check again"
+            )
     cuts, last_ms = sum(map(len, sets)), time_of(sets[-1][-1])
     document = {"sets": len(sets), "cuts": cuts, "bytes": nbytes, "last_ms": last_ms}
     text = f"intact: {cuts:,} cut{'s' * (cuts > 1)}, the last of {moment(last_ms)}"
@@ -142,7 +144,7 @@ def _refuse(settings: Settings, faults: list[DamagedError]) -> NoReturn:
         fail(settings, "BACKUP_DAMAGED", "; ".join(lines), output.EXIT_NO)
     for line in lines:
         warn(line)
-    advice = "fetch these files again from another copy, or make a new backup"
+    advice = "fetch these files from another copy of the backup, or create a new backup"
     fail(settings, "BACKUP_DAMAGED", advice, output.EXIT_NO)
 
 
@@ -157,8 +159,9 @@ def _replay(manifests: list[Path], advance: Advance, *, is_required: bool) -> in
         if is_required:
             raise
         warn(
-            f"{manifests[0].parent} was not restored on trial ({error.strerror}), only its files"
-            " and rows are verified: set TMPDIR to a directory with space for the largest partition"
+            f"skipped the trial restore of {manifests[0].parent} ({error.strerror}), and verified "
+            "only its files and rows: set TMPDIR to a directory with space for the largest "
+            "partition"
         )
         check_snapshots(read_manifest(manifests[0]), advance)
         return 0

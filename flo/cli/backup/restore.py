@@ -29,26 +29,27 @@ if TYPE_CHECKING:
     required=True,
     metavar="NEW",
     type=DIRECTORY,
-    help="An empty or new directory. With --cluster, it gets a directory node-N for each node.",
+    help="Empty or new directory to restore into. With --cluster, each node gets a "
+    "subdirectory node-N.",
 )
 @at_option
 @click.option(
     "--partitions",
     metavar="N",
     type=click.IntRange(1, PARTITIONS_MAX),
-    help="Number of partitions of the new cluster. [as before]",
+    help="Number of partitions of the new cluster. [same as the source]",
 )
 @click.option(
     "--processes",
     metavar="N",
     type=click.IntRange(1, 64),
-    help="With --partitions: processes that fill the new partitions. [one per core, at most 8;"
-    " fewer for little data]",
+    help="With --partitions: number of processes that write the new partitions. [one per "
+    "core, at most 8; fewer for small backups]",
 )
 @click.option(
     "--drop-runs",
     is_flag=True,
-    help="With --partitions: leave out the runs of functions, if they cannot be moved.",
+    help="With --partitions: drop function runs if they cannot be moved to the new partitions.",
 )
 @click.option(
     "--cluster",
@@ -59,29 +60,31 @@ if TYPE_CHECKING:
     "--replication",
     metavar="N",
     type=click.IntRange(1),
-    help="Replicas of each partition. [3, or all]",
+    help="Replicas of each partition. [3, or the node count if lower]",
 )
 @click.option(
     "--allow-empty",
     is_flag=True,
-    help="From nodes' directories: let a partition begin empty that none of them has intact.",
+    help="When restoring from data directories: create a partition empty if no directory has "
+    "an intact copy of it.",
 )
 @click.option(
     "--allow-mismatch",
     is_flag=True,
-    help="From a backup: only warn if intact files give another state than a leader had.",
+    help="When restoring from a backup: warn instead of failing if the restored state "
+    "differs from the checksum that the leader recorded.",
 )
 @click.option(
     "--salvage",
     is_flag=True,
-    help="If a partition has no intact copy: save its readable rows, and list what is dropped.",
+    help="If a partition has no intact copy, recover its readable rows and list the dropped data.",
 )
 @click.option(
     "--stop-before",
     metavar="PARTITION:ENTRY",
     multiple=True,
-    help="From nodes' directories: drop this log entry, which `flo doctor` names, and all later"
-    " ones of its partition. Once for each partition.",
+    help="When restoring from data directories: drop this log entry, as reported by `flo "
+    "doctor`, and all later entries of its partition. At most once per partition.",
 )
 @global_options
 @pass_settings
@@ -101,11 +104,11 @@ def restore_command(
     salvage: bool,
     stop_before: tuple[str, ...],
 ) -> None:
-    """Make a new cluster from a backup, or from the data directories of nodes.
+    """Create a new cluster from a backup, or from the data directories of nodes.
 
-    DIR is a backup, or the data directory of a stopped node; of several nodes, the most advanced
-    copy of each partition is taken. DIR is never changed. After an interruption, the same command
-    resumes. It prints the commands that start the new nodes.
+    DIR is a backup, or the data directory of a stopped node. With several data directories, the
+    most up-to-date copy of each partition is used. DIR is never changed. After an interruption, the
+    same command resumes. It prints the commands that start the new nodes.
 
     \b
     JSON: {"cluster_id", "at_ms", "partitions", "replication", "manifest",
@@ -149,7 +152,8 @@ def _place(text: str) -> tuple[int, int]:
     # Every log begins with an entry that no leader wrote.
     if found is None or int(found[2]) < 2:
         raise click.BadParameter(
-            f"{text!r} is not a partition and an entry from 2 on, such as 3:1207 or control:15",
+            f"{text!r} is not a partition and an entry index of at least 2, such as 3:1207 or "
+            "control:15",
             param_hint="--stop-before",
         )
     return CONTROL if found[1] == "control" else int(found[1]), int(found[2])

@@ -17,9 +17,9 @@ _SECRET_FILE = "/etc/flo/secret"
 _NEXT = "Keep your other settings, such as access and TLS, and back up into a new directory."
 _OPEN = "Clients need no key: the data has none that is required."
 _NO_CUT = (
-    "This is not a restore point: each partition ends where its copy does, so later writes are"
-    " lost, and what one partition had sent to another, such as a step of a run, may be missing"
-    " or happen again."
+    "This is not a restore point: each partition was restored up to the end of its own copy. "
+    "Later writes are lost, and operations that span partitions, such as a step of a run, may be "
+    "missing or repeated."
 )
 
 
@@ -78,7 +78,10 @@ def _dropped(dropped: "Dropped") -> str:
     if dropped.commands:
         text += f" ({', '.join(f'{count:,} {each}' for each, count in dropped.commands.items())})"
     if dropped.unreadable:
-        text += f"; {dropped.unreadable:,} of the entries could not be read, and may have more"
+        text += (
+            f"; {dropped.unreadable:,} of the entries could not be read, and may contain more "
+            "commands"
+        )
     return f"{text}."
 
 
@@ -92,15 +95,18 @@ def _notes(report: "Report", request: "Request", secret_file: str | None) -> lis
     if report.lost:
         notes.append("Later writes were applied as if the dropped data had never existed.")
     elif request.salvage:
-        notes.append("The salvage has dropped nothing.")
+        notes.append("The salvage dropped no data.")
     if any(each.unconfirmed for each in report.copies):
-        notes.append("Unconfirmed entries are applied: clients may have been told that they hold.")
+        notes.append(
+            "Unconfirmed entries of the log were applied, because they may have been "
+            "acknowledged to clients."
+        )
     if report.is_closed:
-        notes.append("API keys are those of that time: remove again any that was removed later.")
+        notes.append("API keys were restored too: remove any key that has been revoked since then.")
     if report.has_secrets:
         notes.append(
-            "The secrets of functions need the former --secret-file or --encryption-key-file,"
-            " if the nodes had one."
+            "To decrypt the secrets of functions, start the nodes with the original "
+            "--secret-file or --encryption-key-file, if there was one."
         )
     if needs_secret(request.members) and secret_file is None:
         notes.append(f"Put the cluster's secret into {_SECRET_FILE} on every machine.")

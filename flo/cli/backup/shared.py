@@ -72,8 +72,8 @@ def _read_time(_ctx: click.Context, _param: click.Parameter, value: str | None) 
         return None if value is None else parse_time(value, datetime.now().astimezone())
     except ValueError:
         raise click.BadParameter(
-            f"{value!r} is no time here: give one as '2026-03-01 14:05', 2026-03-01T13:05:00Z,"
-            " 'yesterday 14:05' or '2h ago'"
+            f"{value!r} is not a valid time: use a form such as '2026-03-01 14:05', "
+            "2026-03-01T13:05:00Z, 'yesterday 14:05' or '2h ago'"
         ) from None
 
 
@@ -82,8 +82,9 @@ def at_option(command: _C) -> _C:
         "--at",
         metavar="TIME",
         callback=_read_time,
-        help="The last restore point up to this time, as '2026-03-01 14:05', 'yesterday 14:05'"
-        " or '2h ago'; local unless it has a zone. [the newest]",
+        help="Use the last restore point at or before this time, such as '2026-03-01 14:05', "
+        "'yesterday 14:05' or '2h ago'. Local time unless it includes a time zone. [the "
+        "newest]",
     )(command)
 
 
@@ -126,7 +127,7 @@ def has_server() -> bool:
     try:
         check_server()
     except ImportError as error:
-        warn(f"only the digests of the files are verified. To restore them on trial, {error}")
+        warn(f"only the digests of the files are verified. For a trial restore, {error}")
         return False
     return True
 

@@ -29,7 +29,9 @@ _FOR_MACHINE = {
     wire.UNDRAIN: wire.UNDRAIN_MACHINE,
 }
 _machine_option = click.option(
-    "--machine", is_flag=True, help="All members of the node's `flo node --processes`."
+    "--machine",
+    is_flag=True,
+    help="Apply to all nodes that the same `flo node --processes` command runs.",
 )
 
 
@@ -41,9 +43,11 @@ class Words(NamedTuple):
 
 
 def _change_options(command: _C) -> _C:
-    wait = "Return when it is done; --timeout limits the wait, if it is given."
+    wait = "Wait until the change is complete, or until --timeout if that is set."
     command = click.option("--wait", is_flag=True, help=wait)(command)
-    return click.option("--dry-run", is_flag=True, help="Show the steps; change nothing.")(command)
+    return click.option(
+        "--dry-run", is_flag=True, help="Show the planned steps without applying them."
+    )(command)
 
 
 @click.command("remove")
@@ -79,9 +83,9 @@ def remove(settings: Settings, node: int, *, machine: bool, dry_run: bool, wait:
 def set_command(settings: Settings, pairs: tuple[str, ...], *, dry_run: bool, wait: bool) -> None:
     """Change the number of replicas, or zones.
 
-    replication=N gives each partition N replicas, 1 to 9; of an even number, one keeps a copy and
-    does not vote. node.ID.zone=ZONE puts a node's machine into a zone, or into none if ZONE is
-    empty. Several settings make one plan, which moves less than one after the other.
+    replication=N gives each partition N replicas, 1 to 9; with an even number, one replica does not
+    vote. node.ID.zone=ZONE puts a node's machine into a zone, or into none if ZONE is empty.
+    Passing several settings at once moves less data than changing them one by one.
 
     \b
     JSON: {"changed", "dry_run", "reached", "notes": [texts],
@@ -96,7 +100,9 @@ def set_command(settings: Settings, pairs: tuple[str, ...], *, dry_run: bool, wa
 
 @click.command("drain")
 @click.argument("node", type=_NODE)
-@click.option("--undo", is_flag=True, help="Let the node lead again.")
+@click.option(
+    "--undo", is_flag=True, help="End the drain, so that the node can lead partitions again."
+)
 @_machine_option
 @_change_options
 @global_options
@@ -107,7 +113,7 @@ def drain(
     """Move leaders and clients away from a node.
 
     The node keeps its replicas and its votes, and stays drained across restarts, until --undo.
-    --wait returns when it leads nothing; with --undo, when it leads its partitions again.
+    --wait returns when it leads no partitions; with --undo, when it leads its partitions again.
 
     \b
     JSON: {"changed", "dry_run", "reached", "notes": [texts],
@@ -131,8 +137,8 @@ def drain(
 def rebalance(settings: Settings, *, dry_run: bool, wait: bool) -> None:
     """Spread replicas and leaders evenly over zones, machines and nodes.
 
-    Every other change does that as well, so this is needed only after one that was made while a
-    node was away. --wait returns when replicas and leaders are in place.
+    Every other cluster change also rebalances, so this is needed only after a change that was made
+    while a node was unreachable. --wait returns when replicas and leaders are in place.
 
     \b
     JSON: {"changed", "dry_run", "reached", "notes": [texts],
@@ -170,11 +176,11 @@ def upgrade(settings: Settings, /, **flags: bool) -> None:
     """
     chosen = [name for name in ("now", "hold", "resume") if flags[name]]
     if len(chosen) > 1:
-        raise click.UsageError(f"--{chosen[0]} and --{chosen[1]} exclude each other: give one")
+        raise click.UsageError(f"--{chosen[0]} and --{chosen[1]} cannot be combined")
     if flags["force"] and not flags["now"]:
-        raise click.UsageError("--force is for --now: give both")
+        raise click.UsageError("--force requires --now")
     if flags["dry_run"] and not chosen:
-        raise click.UsageError("--dry-run is for --now, --hold or --resume: give one of them")
+        raise click.UsageError("--dry-run requires --now, --hold or --resume")
     goal = Goal(level=True) if flags["wait"] else None
     if not chosen:
         with_client(settings, lambda client: _show_level(client, settings, goal))
@@ -190,11 +196,13 @@ def upgrade(settings: Settings, /, **flags: bool) -> None:
 
 
 @click.command("wait")
-@click.option("--leaders", is_flag=True, help="Also wait until the preferred leaders lead.")
+@click.option(
+    "--leaders", is_flag=True, help="Also wait until each partition is led by its preferred leader."
+)
 @global_options
 @pass_settings
 def wait_command(settings: Settings, *, leaders: bool) -> None:
-    """Wait until the cluster has reached its plan.
+    """Wait until the cluster has finished all planned replica moves.
 
     It returns when all replicas are in place and all removals have ended. There is no time limit
     unless --timeout is given; the exit code is 3 if that expires. Interrupting the command does not
@@ -231,13 +239,13 @@ def _read_settings(pairs: tuple[str, ...]) -> MembersChange:
         of_zone = _ZONE_SETTING.fullmatch(name)
         if not is_pair or (name != "replication" and of_zone is None):
             raise click.UsageError(
-                f"{pair[:80]!r} is no setting: give replication=N or node.ID.zone=ZONE"
+                f"{pair[:80]!r} is not a cluster setting: use replication=N or node.ID.zone=ZONE"
             )
         node = 0 if of_zone is None else int(of_zone[1])
         if of_zone is not None and not 1 <= node <= wire.NODE_ID_MAX:
-            raise click.UsageError(f"{name}: a node id is 1 to {wire.NODE_ID_MAX}")
+            raise click.UsageError(f"{name}: the node id must be 1 to {wire.NODE_ID_MAX}")
         if node in values:
-            raise click.UsageError(f"{name} is given twice: give it once")
+            raise click.UsageError(f"{name} is specified twice: remove one")
         values[node] = value
     replication = values.pop(0, None)
     if replication not in (None, *map(str, range(1, wire.REPLICATION_MAX + 1))):
@@ -249,8 +257,8 @@ def _read_settings(pairs: tuple[str, ...]) -> MembersChange:
     zones = tuple((node, zone.encode()) for node, zone in values.items())
     if len(zones) > wire.NODES_MAX or sum(len(z) + 7 for _, z in zones) > _SETTINGS_BYTES_MAX:
         raise click.UsageError(
-            f"one command sets up to {wire.NODES_MAX} zones of {_SETTINGS_BYTES_MAX} bytes in all:"
-            " split it"
+            f"too many zone settings for one command (at most {wire.NODES_MAX} zones and "
+            f"{_SETTINGS_BYTES_MAX} bytes): split it into several commands"
         )
     return MembersChange(wire.SET, 0, int(replication or 0), zones)
 
@@ -264,7 +272,7 @@ def _run(
     machine: bool = False,
 ) -> None:
     if order.is_dry and goal is not None:
-        raise click.UsageError("--dry-run changes nothing that --wait could follow: give one")
+        raise click.UsageError("--dry-run and --wait cannot be combined")
     is_text = settings.output_format != "json"
 
     async def work(client: FloClient) -> int:
@@ -314,7 +322,9 @@ def _print_change(changed: MembersChanged, words: Words, *, is_dry: bool) -> Non
     if not changed.is_changed:
         echo("nothing to change")
     elif is_dry:
-        echo(f"dry run: {summary or 'the cluster would take this, and no data would move'}")
+        echo(
+            f"dry run: {summary or 'the cluster would accept this change, and no data would move'}"
+        )
     else:
         echo(f"{words.taken}: {summary}" if summary else words.taken)
     for note in changed.notes:
@@ -338,7 +348,10 @@ async def _show_level(client: FloClient, settings: Settings, goal: Goal | None) 
     if state.waits_for:
         echo(f"next: {state.waits_for}")
     if state.is_held:
-        echo("the level is held: end that with --resume or --now")
+        echo(
+            "the level is held, so the cluster version will not rise: release it with --resume "
+            "or --now"
+        )
     if not is_newest:
         echo()
         rows = [

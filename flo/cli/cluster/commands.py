@@ -63,9 +63,9 @@ def status(settings: Settings, *, check: bool) -> None:
 
     Asks every node that can be reached. Nodes that answer also report what they know of the others,
     so one node is enough: "connected" is a node that runs, but cannot be reached from here. LAG:
-    committed log entries that a replica has not applied yet. WAITING: its unanswered requests.
-    The members of a `flo node --processes` are listed together, under their MACHINE. Nodes that
-    drain or leave, and partitions that move, follow; then problems, each with what to do.
+    committed log entries that a replica has not applied yet. WAITING: its unanswered requests. The
+    members of a `flo node --processes` are listed together, under their MACHINE. The output ends
+    with draining or leaving nodes, moving partitions, and problems with their remedies.
 
     The exit code is 0 when any node answered; with --check, 1 if a partition has no leader.
 
@@ -188,7 +188,11 @@ def _print(views: Views, partitions: list[Partition], found: "list[Finding]") ->
     newest = overview.newest_cut(views)
     if newest.last_cut_ms:
         every_ms = newest.backup_every_ms
-        expected = f"one is expected every {span(every_ms)}" if every_ms else "no other is expected"
+        expected = (
+            f"a backup is expected every {span(every_ms)}"
+            if every_ms
+            else "no further backup is expected"
+        )
         echo("", f"last backup: {moment(newest.last_cut_ms)}; {expected}")
     if frozen := _frozen(found):
         echo("", f"frozen: {len(frozen)} of {first.get('partition_count')} partitions")
@@ -216,7 +220,9 @@ def _print_changes(views: Views) -> None:
             for each in plan.moving
         )
     if plan.is_held:
-        echo("", "the level is held: see `flo cluster upgrade`")
+        echo(
+            "", "the level is held, so the cluster version will not rise: see `flo cluster upgrade`"
+        )
 
 
 def _node_row(node: Object, views: Views, partitions: list[Partition]) -> tuple[object, ...]:

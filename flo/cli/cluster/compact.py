@@ -37,12 +37,13 @@ class _Outcome(NamedTuple):
 @global_options
 @pass_settings
 def compact(settings: Settings, nodes: tuple[int, ...]) -> None:
-    """Give the disk space of deleted data back now, on all nodes or the named ones.
+    """Reclaim the disk space of deleted data now, on all nodes or the named ones.
 
-    Nodes do this by themselves when a partition has lost more than half of its data. This command
-    also compacts partitions with a twentieth of their file free. It works on one replica at a time,
-    which hands its leadership over and needs free space for two copies of its data. The sizes are
-    those of states and snapshots, without the log. The exit code is 3 if anything was left out.
+    Nodes do this automatically when more than half of a partition's data has been deleted. This
+    command also compacts partitions with at least 5% of their file free. It works on one replica at
+    a time, which hands its leadership over and needs free space for two copies of its data. The
+    sizes are those of states and snapshots, without the log. The exit code is 3 if anything was
+    skipped.
 
     \b
     JSON: {"nodes": [{"node", "before_bytes", "after_bytes", "live_bytes", "problem"}]}

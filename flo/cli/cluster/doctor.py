@@ -24,11 +24,12 @@ if TYPE_CHECKING:
     from cluster.findings import Finding
 
 _COLOURS = {"critical": "red", "warning": "yellow", "advisory": "cyan"}
-_NO_ANSWER = """\
-No node answered at {host}, so nothing is known of the cluster.
-  - Name several nodes, since any one is enough: --host HOST:PORT,HOST:PORT,HOST:PORT
-  - Use their ports for clients (--listen), not those for peers (--cluster).
-  - If a node has ended, the last message in its log says why."""
+_NO_ANSWER = (
+    "No node answered at {host}, so the cluster's state is unknown.\n  - List several nodes, "
+    "since any one is enough: --host HOST:PORT,HOST:PORT,HOST:PORT\n  - Use their client ports "
+    "(--listen), not their peer ports (--cluster).\n  - If a node has exited, the last message "
+    "in its log says why."
+)
 
 
 @click.command("doctor")
@@ -116,7 +117,7 @@ def _print(views: Views, found: "list[Finding]") -> None:
         echo_unescaped(f"{_indented(f'To do: {each.advice}')}\n")
     for node, error in sorted(views.errors.items()):
         if views.is_there(node):
-            echo(f"note: node {node} runs, but cannot be asked from here: {error}")
+            echo(f"note: node {node} is running, but is not reachable from here: {error}")
     upgrade = overview.pending_upgrade(views)
     if upgrade is not None:
         echo(f"note: the upgrade is not complete: {upgrade}")

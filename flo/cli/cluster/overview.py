@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 
 Object: TypeAlias = Mapping[str, object]
 
-UNKNOWN_ADDRESS = "its client address is not known: it has not been seen since the others started"
+UNKNOWN_ADDRESS = (
+    "its client address is not known: it has not connected since the other nodes started"
+)
 
 
 class Replica(NamedTuple):
@@ -202,7 +204,9 @@ async def ask(
         if document.get("node_id", node_id) == node_id:
             documents[node_id] = document
         else:
-            errors[node_id] = f"node {document['node_id']} answers at its address {address}"
+            errors[node_id] = (
+                f"a different node, node {document['node_id']}, responds at its address {address}"
+            )
 
     await asyncio.gather(*(ask_one(*each) for each in addresses.items()))
     return documents, errors
@@ -264,7 +268,7 @@ def changes(views: Views) -> list[str]:
     """What is under way without being wrong, a sentence each: drains, removals and moves."""
     from cluster.findings import moves_in_words
 
-    states = {"draining": "is drained: it leads nothing", "leaving": "is being removed"}
+    states = {"draining": "is drained: it leads no partitions", "leaving": "is being removed"}
     said = [
         f"node {node.get('id')} {states[str(node['state'])]}"
         for node in nodes(best_informed(views))
@@ -294,7 +298,9 @@ def _known(views: Views, all_partitions: Iterable[Partition]) -> "Known":
         [
             knowledge.Node(
                 node,
-                None if views.is_there(node) else views.errors.get(node, "it does not answer"),
+                None
+                if views.is_there(node)
+                else views.errors.get(node, "the node does not respond"),
                 cast("str | None", views.program(node, "version")),
                 views.ahead_ms(node),
                 views.apart(node),
@@ -370,7 +376,8 @@ def number(document: Object, name: str) -> int:
     found = document.get(name)
     if not isinstance(found, int):
         raise ProtocolError(
-            f"the cluster status has no number {name!r}: is the node of this version?"
+            f"the cluster status lacks the numeric field {name!r}: check that the node and this "
+            "command are the same release"
         )
     return found
 
@@ -404,6 +411,7 @@ def _objects(document: Object, name: str) -> list[Object]:
     found = document.get(name)
     if not isinstance(found, list):
         raise ProtocolError(
-            f"the cluster status has no list {name!r}: is the node of this version?"
+            f"the cluster status lacks the list field {name!r}: check that the node and this "
+            "command are the same release"
         )
     return [cast(Object, each) for each in cast(list[object], found) if isinstance(each, dict)]

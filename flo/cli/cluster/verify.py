@@ -19,7 +19,7 @@ _ENDINGS = {
     "repaired": (EXIT_OK, "all replicas are intact and equal now; check the repaired nodes' disks"),
     "unchecked": (EXIT_FAILED, "not all replicas were checked; see `flo doctor`"),
     "repairing": (EXIT_NO, "a repair is in progress; run this command again later"),
-    "damaged": (EXIT_NO, "damage remains; see `flo doctor`"),
+    "damaged": (EXIT_NO, "some replicas are still damaged; see `flo doctor`"),
     "differs": (EXIT_NO, "replicas differ; see `flo doctor`"),
 }
 
@@ -40,9 +40,9 @@ def verify(settings: Settings, partitions: tuple[int, ...], wait: int, *, as_jso
     """Verify every row, compare the replicas, and repair those that differ.
 
     It checks all partitions or the named ones (65535 is the control partition) while the cluster
-    serves. A state that is damaged, or differs from a majority, is set aside and replaced by a
-    copy. Nodes also do this by themselves, slowly, once a day. Ctrl-C ends the comparison, but no
-    repair that has begun.
+    stays available. A replica that is damaged, or differs from a majority, is set aside and
+    replaced by a copy. Nodes also do this in the background once a day. Ctrl-C stops the
+    comparison, but repairs in progress continue.
 
     The exit code is 0 if all replicas are intact and equal in the end, 1 if damage or a difference
     remains, and 3 if a replica could not be checked. A status is intact, repaired, unchecked,

@@ -67,7 +67,7 @@ def left_of_plan(goal: Goal, state: MembersState) -> Left | None:
         if node not in step.voters
     }
     away = [each.node for each in state.nodes if each.node in needed and not each.is_connected]
-    words += [f"node {node} is away" for node in away if node not in leaving]
+    words += [f"node {node} is unreachable" for node in away if node not in leaving]
     return Left(len(moving) + len(leaving), ", ".join(words))
 
 
@@ -163,8 +163,8 @@ async def follow(settings: Settings, follower: Follower) -> bool:
     finally:
         progress.clear()
     message = (
-        f"not done after {span(round(settings.timeout_ms))}: {left.text}. The nodes continue;"
-        " `flo doctor` tells what holds them up"
+        f"not done after {span(round(settings.timeout_ms))}: {left.text}. The change continues in "
+        "the background; run `flo doctor` to see what delays it"
     )
     if settings.output_format == "json":
         output.print_error_fields("TIMEOUT", message, outcome="unknown", retryable=True)

@@ -77,22 +77,29 @@ def access_hint(settings: Settings, error: FloError) -> str:
     if error.code == "UNKNOWN_OP" and operation.startswith(("cluster.change", "cluster.members")):
         return "This command needs a node of release 0.12.0 or later: upgrade one first"
     if error.code == "LEADER_UNKNOWN" and operation.startswith("backup."):
-        return "A backup needs most replicas of each partition: `flo doctor` tells which are away"
+        return (
+            "A backup needs a majority of each partition's replicas: `flo doctor` shows which "
+            "are unreachable"
+        )
     if error.code != "UNAUTHORIZED" or TLS_ONLY in str(error):
         return ""
     credentials, text = settings.credentials, str(error)
     if PERMISSION_NEEDED in text:
         # The node has no reason of its own for this, which earlier clients could not read.
         is_elsewhere = "'default'" in text or f"read in {ALL_NAMESPACES}" in text
-        return "Name the key's with --namespace" * (is_elsewhere and not settings.has_namespace)
+        return "Pass the API key's namespace with --namespace" * (
+            is_elsewhere and not settings.has_namespace
+        )
     if credentials.unused_secret:
-        return f"The secret was not used: {credentials.unused_secret}"
+        return f"The cluster secret was not used: {credentials.unused_secret}"
     if credentials.key is None:
         return (
             "Pass an API key with FLO_KEY, --key-file or --api-key; on a node's machine,"
             " --secret-file also works"
         )
-    return "The secret is not that of this cluster" * credentials.key.startswith(ROOT_PREFIX)
+    return "The secret file does not match this cluster's secret" * credentials.key.startswith(
+        ROOT_PREFIX
+    )
 
 
 class _FirstContact:
@@ -148,4 +155,4 @@ class _FirstContact:
         if self._somebody_listens or not isinstance(error, ConnectionFailedError):
             return ""
         here = all(each.host.startswith(_LOOPBACK) for each in parse_endpoints(self._host))
-        return "Start one with `flo up`, or name another with --host" if here else ""
+        return "Start a cluster with `flo up`, or pass another address with --host" if here else ""

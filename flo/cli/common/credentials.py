@@ -24,8 +24,8 @@ KEY_FLAG = "--key"
 SECRET_ENVIRONMENT = "FLO_SECRET_FILE"
 _TLS_FLAGS = ("--tls-ca", "--tls-cert", "--tls-key")
 _STAYS_HERE = (
-    "the cluster's secret is not sent to another machine without TLS, and {host} is not this one:"
-    " run the command on a node's machine with its address, or give --tls or an API key"
+    "the cluster's secret is not sent to another machine without TLS, and {host} is not a local "
+    "address: run the command on a node's machine with its address, or use --tls or an API key"
 )
 
 
@@ -65,7 +65,9 @@ def credentials_of(
     key_file, source = chosen["client.key_file"]
     named = [*flags, source] if source == KEY_FILE_FLAG else list(flags)
     if len(named) > 1:
-        raise ConfigurationError(f"{' and '.join(named)} each give a key: leave all but one out")
+        raise ConfigurationError(
+            f"{' and '.join(named)} each specify credentials: pass only one of them"
+        )
     for flag in (API_KEY_FLAG, KEY_FLAG):
         if flag in flags:
             return Credentials(_checked(flags[flag], flag), tls)
@@ -91,7 +93,8 @@ def key_of_secret_file(path: str, source: str) -> str:
         secret = read_key_file(path, source).strip()
     if len(secret) < SECRET_LENGTH_MIN:
         raise ConfigurationError(
-            f"{path} is no cluster's secret: it has fewer than {SECRET_LENGTH_MIN} bytes [{source}]"
+            f"{path} is not a valid cluster secret: it has fewer than {SECRET_LENGTH_MIN} bytes "
+            f"[{source}]"
         )
     return root_key_of_file(secret)
 
@@ -121,7 +124,9 @@ def _tls_files(chosen: Configuration, host: str) -> TlsFiles | None:
     ca, certificate, key = (None if each is None else str(each) for each in values)
     if key is not None and certificate is None:
         source = chosen["client.tls_key"].source
-        raise ConfigurationError(f"a private key needs its certificate: give --tls-cert [{source}]")
+        raise ConfigurationError(
+            f"a TLS private key needs its certificate: pass --tls-cert [{source}]"
+        )
     if chosen["client.tls"].value or ca or certificate or asks_for_tls(host):
         return TlsFiles(ca, certificate, key)
     return None

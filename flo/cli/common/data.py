@@ -32,16 +32,16 @@ def value_of(
     JSON and YAML (`is_parsed`) get no warning: their parsers ignore or refuse the same things.
     """
     if (value is None) == (file is None):
-        raise click.UsageError(f"give either {name} or --file: {name} - reads stdin")
+        raise click.UsageError(f"pass either {name} or --file; use - as {name} to read stdin")
     return _value(value, file, warn=not is_parsed)
 
 
 def values_of(values: tuple[str, ...], file: Path | None) -> list[bytes]:
     """Returns one or more values, from the arguments DATA or the file. Raises UsageError."""
     if bool(values) == (file is not None):
-        raise click.UsageError("give either DATA or --file: DATA - reads stdin")
+        raise click.UsageError("pass either DATA or --file; use - as DATA to read stdin")
     if values.count(STDIN) > 1:
-        raise click.UsageError("stdin can be read once: give one - only")
+        raise click.UsageError("stdin can be read only once: pass - for at most one argument")
     return [_value(value, file, warn=True) for value in values or (None,)]
 
 
@@ -52,7 +52,7 @@ def warn_about_content(data: bytes, file: str | Path | None) -> None:
     """
     source = file or "stdin"
     if not data:
-        warn(f"{source} is empty: the empty value is kept")
+        warn(f"{source} is empty: storing an empty value")
         return
     encoding = next((name for mark, name in _MARKS if data.startswith(mark)), None)
     try:

@@ -130,5 +130,5 @@ def _told_about_dashes(error: click.UsageError) -> click.UsageError:
     """Adds advice if a negative number was taken for an option."""
     if not isinstance(error, click.NoSuchOption) or not error.option_name[1:2].isdigit():
         return error
-    advice = "A value that begins with a dash goes after two: flo kv set -- KEY -5"
+    advice = "Put -- before a value that begins with a dash: flo kv set -- KEY -5"
     return click.NoSuchOption(error.option_name, f"{error.message} {advice}", ctx=error.ctx)

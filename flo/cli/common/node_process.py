@@ -50,13 +50,13 @@ class NodeProcess:
     def exit_code(self) -> int:
         """Negative for a signal."""
         code = self._started().returncode
-        assert code is not None, "the node has ended"
+        assert code is not None, "the node process has not exited yet"
         return code
 
     async def lines(self) -> AsyncIterator[bytes]:
         """What the node prints, until it has ended. Sets `ready`."""
         process = self._started()
-        assert process.stdout is not None, "stdout is a pipe"
+        assert process.stdout is not None, "the node's stdout must be a pipe"
         while line := await process.stdout.readline():
             self.ready |= line.startswith(READY_LINE)
             yield line
@@ -85,7 +85,7 @@ class NodeProcess:
                 self.process.kill()
 
     def _started(self) -> asyncio.subprocess.Process:
-        assert self.process is not None, "start comes first"
+        assert self.process is not None, "the node process has not been started"
         return self.process
 
 

@@ -87,7 +87,9 @@ def duration_option(
             return None
         amount = amount_of(value, unit_ms)
         if metavar == "AGE" and (amount is None or not value.strip()[-1].isalpha()):
-            raise click.BadParameter(f"{value!r} is no age: give it with a unit, as 7d or 12h")
+            raise click.BadParameter(
+                f"{value!r} is not a valid age: include a unit, for example 7d or 12h"
+            )
         if amount is None or math.isinf(amount):
             raise click.BadParameter(not_a_duration(value, units))
         ms = rounded(amount * unit_ms)
@@ -149,7 +151,7 @@ file_option = click.option(
 )
 txn_option = number_option("--txn", "ID", "Run in this transaction; see flo kv begin.")
 cas_option = number_option("--cas", "V", "Only if the key has version V.", least=0)
-block_option = wait_option("--block", "Wait this long for the first one.")
+block_option = wait_option("--block", "If nothing is available, wait this long for data to arrive.")
 prefix_argument = click.argument("prefix", default="")
 limit_option = click.option(
     "--limit",
@@ -157,7 +159,7 @@ limit_option = click.option(
     show_default=True,
     type=click.IntRange(1),
     metavar="N",
-    help="Maximum number to print.",
+    help="Maximum number of results to print.",
 )
 
 

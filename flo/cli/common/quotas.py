@@ -17,7 +17,9 @@ def max_bytes_of(_ctx: click.Context, _param: click.Parameter, value: str | None
     except OverflowError:
         nbytes = QUOTA_MAX + 1
     if nbytes > QUOTA_MAX:
-        raise click.BadParameter(f"at most {QUOTA_MAX} bytes; 0 removes the limit")
+        raise click.BadParameter(
+            f"the limit must be at most {QUOTA_MAX} bytes; 0 removes the limit"
+        )
     return nbytes
 
 

@@ -119,7 +119,7 @@ def config_option(command: _C) -> _C:
         type=click.Path(readable=False),
         expose_value=False,
         callback=_keep_config,
-        help=f"File with settings, as flo.toml. [{CONFIG_ENVIRONMENT}]",
+        help=f"Configuration file, for example flo.toml. [{CONFIG_ENVIRONMENT}]",
     )(command)
 
 
@@ -248,7 +248,8 @@ _API_KEY_OPTION = click.option(
     metavar="KEY",
     expose_value=False,
     callback=_keep_key,
-    help=f"API key; other users of this machine can see arguments. [none; {KEY_ENVIRONMENT}]",
+    help="API key. Other users of this machine can see it in the process list. [none; "
+    f"{KEY_ENVIRONMENT}]",
 )
 _SECRET_OPTION = click.option(
     SECRET_FLAG,
@@ -256,6 +257,6 @@ _SECRET_OPTION = click.option(
     type=click.Path(readable=False),
     expose_value=False,
     callback=_keep_key,
-    help="File with the cluster's secret: all permissions, on a node's machine or over TLS."
-    f" [none; {SECRET_ENVIRONMENT}]",
+    help="File with the cluster's secret, which grants all permissions. Works on a node's "
+    f"machine or over TLS. [none; {SECRET_ENVIRONMENT}]",
 )

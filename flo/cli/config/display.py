@@ -33,7 +33,7 @@ def _line(setting: Setting, value: Value | None, source: str) -> str:
     if value is None:
         return f"# {setting.name} is not set: {setting.unset}"
     if isinstance(value, str) and looks_like_key(value):
-        return f"# {setting.name} has an API key in the place of its value: see {source}"
+        return f"# {setting.name} is hidden because its value looks like an API key: check {source}"
     if setting.kind is Kind.LIST and "," in str(value):
         texts = [f"    {_text(setting, each.strip())}," for each in str(value).split(",")]
         return "\n".join([f"{setting.name} = [  # {source}", *texts, "]"])
@@ -50,8 +50,8 @@ def _text(setting: Setting, text: str) -> str:
         text.encode()
     except UnicodeEncodeError as error:
         raise ConfigurationError(
-            f"{setting.place} is not UTF-8, which a TOML file must be: it can only be given as"
-            f" {setting.flag} or {setting.environment}"
+            f"{setting.place} is not UTF-8, so it cannot be written to a TOML file: set it with "
+            f"{setting.flag} or {setting.environment}"
         ) from error
     return escaped_json(json.dumps(text, ensure_ascii=False))
 

@@ -37,7 +37,11 @@ def read_file(path: str, named_by: str) -> dict[str, InFile]:
             raise ConfigurationError(f"{where(table)}: {_unknown(table)}")
         if table not in TABLES:
             near = difflib.get_close_matches(table, TABLES, n=1)
-            meant = f"did you mean [{near[0]}]?" if near else f"there are [{'], ['.join(TABLES)}]"
+            meant = (
+                f"did you mean [{near[0]}]?"
+                if near
+                else f"the valid tables are [{'], ['.join(TABLES)}]"
+            )
             raise ConfigurationError(f"{where(table)}: unknown table [{table}]: {meant}")
         if not isinstance(content, dict):
             raise ConfigurationError(
@@ -60,8 +64,8 @@ def _text(path: str, named_by: str) -> str:
         ) from error
     except UnicodeDecodeError as error:
         raise ConfigurationError(
-            f"the configuration {path} is not UTF-8 text: is it the file that {named_by} should"
-            " name?"
+            f"the configuration {path} is not UTF-8 text: check that {named_by} names the right "
+            "file"
         ) from error
 
 
@@ -74,8 +78,8 @@ def _parse(path: str, text: str) -> dict[str, object]:
     except ValueError as error:
         # The line itself is not shown: it might be the wrong file, with a secret in it.
         raise ConfigurationError(
-            f"{path} is not valid TOML: {error}. Below [node], for instance, write"
-            ' listen = "127.0.0.1:9000", with the quotes, and every setting once'
+            f"{path} is not valid TOML: {error}. Quote strings and set each setting only once, "
+            'for example listen = "127.0.0.1:9000" under [node]'
         ) from error
 
 
@@ -106,7 +110,11 @@ def _unknown(place: str) -> str:
     same = [each for each in SETTINGS if name in (each.name, each.field)]
     near = same or _like(name, [each for each in SETTINGS if each.table == table])
     near = near or _like(name, SETTINGS)
-    meant = f"did you mean {near[0].place}?" if near else "`flo node --print-config` prints all"
+    meant = (
+        f"did you mean {near[0].place}?"
+        if near
+        else "`flo node --print-config` prints all settings"
+    )
     return f"unknown setting {place}: {meant}"
 
 

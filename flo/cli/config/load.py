@@ -101,7 +101,7 @@ def unknown_variables(environment: Iterable[str], *, near_only: bool) -> list[st
     for name in unknown:
         near = difflib.get_close_matches(name, known, n=1, cutoff=0.8)
         if near:
-            warnings.append(f"{name} is no setting: did you mean {near[0]}?")
+            warnings.append(f"{name} is not a Flo setting: did you mean {near[0]}?")
         elif not near_only:
-            warnings.append(f"{name} is no setting, it has no effect")
+            warnings.append(f"{name} is not a Flo setting and has no effect")
     return warnings

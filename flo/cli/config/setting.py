@@ -12,8 +12,8 @@ COUNT_MAX = 1 << 53
 class Kind(Enum):
     """The type of a value, described for error messages."""
 
-    TEXT = "text in quotes"
-    LIST = "text in quotes, or an array of such texts"
+    TEXT = "a quoted string"
+    LIST = "a quoted string, or an array of strings"
     NUMBERED = 'a table such as { 5 = "cache" }, or text such as "5=cache,6=web"'
     SWITCH = "true or false"
     WHOLE = "a whole number"

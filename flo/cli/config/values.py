@@ -119,7 +119,9 @@ def _checked(setting: Setting, given: object, value: Value) -> Value:
         if setting.choices and value not in setting.choices:
             raise ValueProblemError(f"must be {' or '.join(setting.choices)}, not {_shown(given)}")
         if not value or "\0" in value:
-            raise ValueProblemError(f"must be text that is not empty, not {_shown(given)}")
+            raise ValueProblemError(
+                f"must be a non-empty string without NUL characters, not {_shown(given)}"
+            )
         if setting.kind is Kind.NUMBERED:
             pairs_of(setting, value)
         return value

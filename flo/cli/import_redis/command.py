@@ -32,7 +32,7 @@ from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.export_types import PROBLEMS_MAX
 
-_FLO_CREDENTIALS = "the API key (give a valid one with FLO_KEY or --key-file)"
+_FLO_CREDENTIALS = "the API key (pass a valid one with FLO_KEY or --key-file)"
 _DATABASE_MAX = 15
 _PING_MS = 2_000
 _CAUSES_MAX = 100
@@ -63,10 +63,12 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
     address, in_url = parse_url(url)
     if in_url is not None:
         if selection.databases:
-            raise click.UsageError("name databases in the URL or with --db, not both")
+            raise click.UsageError("select databases in the URL or with --db, not both")
         selection = selection._replace(databases=(in_url,))
     if "@" in settings.host:  # The client's error would quote the password.
-        raise click.UsageError("--host names Flo as HOST:PORT, without user and password")
+        raise click.UsageError(
+            "--host must be the Flo address as HOST:PORT, without user and password"
+        )
     if address in settings.host.split(","):
         raise click.UsageError(
             f"{address} is both source and target: the URL names Redis, and --host names Flo"
@@ -95,7 +97,10 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
         echo("flo: the import is incomplete: the same command resumes it", err=True)
         return EXIT_INTERRUPTED
     except sqlite3.OperationalError as error:
-        code, message = "NO_TEMPORARY_FILE", f"cannot list the keys in TMPDIR: {error}"
+        code, message = (
+            "NO_TEMPORARY_FILE",
+            f"cannot write the temporary list of keys in TMPDIR: {error}",
+        )
     except ImportFailedError as error:
         code, message = error.code, str(error)
     if settings.output_format == "json":
@@ -130,11 +135,13 @@ def _routes(source: Server, selection: Selection, info: str) -> dict[int, str]:
             " them in a standalone Redis, and import that"
         )
     if "_mode:sentinel" in info:
-        raise click.UsageError(f"{source.name} is a Sentinel: name the server that it watches")
+        raise click.UsageError(
+            f"{source.name} is a Sentinel: pass the URL of the Redis server that it monitors"
+        )
     if "master_link_status:down" in info:
         raise click.UsageError(
-            f"{source.name} is a replica that is not in sync, so it may lack keys: wait, name its"
-            " master, or promote it with REPLICAOF NO ONE"
+            f"{source.name} is a replica that is not in sync, so it may lack keys: wait, import "
+            "from its master, or promote it with REPLICAOF NO ONE"
         )
     found = selection.databases or map(int, re.findall(r"^db(\d+):", info, re.MULTILINE))
     routes = {number: selection.into or str(number) for number in sorted(found)}
@@ -143,8 +150,8 @@ def _routes(source: Server, selection: Selection, info: str) -> dict[int, str]:
     for into in routes.values():
         if re.fullmatch("-?[0-9]{1,18}", into) and not 0 <= int(into) <= _DATABASE_MAX:
             raise click.UsageError(
-                f"Flo has the databases 0 to {_DATABASE_MAX}, not {into}: choose sources with --db,"
-                " and another number or a namespace with --into"
+                f"Flo has the databases 0 to {_DATABASE_MAX}, not {into}: select the source "
+                "database with --db, and a target database or namespace with --into"
             )
     return routes
 

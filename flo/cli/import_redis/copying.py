@@ -62,7 +62,7 @@ class Copier:
         keys = [key for key in group if not key.problem]
         for key, difference in zip(keys, self._differences(keys, exact=False), strict=True):
             if difference:
-                remedy = "delete it there" if key.is_gone else "repeat with --replace"
+                remedy = "delete the key in Flo" if key.is_gone else "repeat with --replace"
                 cause = f"{difference} in Flo after the copy: stop the writers, and {remedy}"
                 yield Entry(key.name, DIFFERENT, cause)
 
@@ -154,7 +154,9 @@ class Copier:
         if ttl_ms == MISSING or isinstance(ttl_ms, Exception):
             return "" if key.is_gone else _ABSENT
         if key.is_gone:
-            return "" if 0 <= ttl_ms <= _TTL_TOLERANCE_MS else "is gone in Redis, but exists"
+            return (
+                "" if 0 <= ttl_ms <= _TTL_TOLERANCE_MS else "no longer exists in Redis, but exists"
+            )
         if _refusal(content) or (key.type is not STRING and content[0] != key.size):
             return _OTHER_VALUE
         if not key.is_large:
@@ -208,5 +210,5 @@ def _refusal(reply: Reply) -> str:
 
 def _outcome(key: Key, replies: list[Reply]) -> Entry:
     refusal = _refusal(replies)
-    cause = f"Flo refuses it: {refusal}" if refusal else key.problem
+    cause = f"Flo refuses the key: {refusal}" if refusal else key.problem
     return Entry(key.name, REFUSED if cause else WRITTEN, cause)

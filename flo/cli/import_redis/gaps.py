@@ -79,7 +79,10 @@ def _commands(source: Server, target: Server) -> Iterator[str]:
     for remedy, commands in by_remedy.items():
         yield f"clients of Redis use {', '.join(commands)}, which Flo does not serve: {remedy}"
     if more := len(missing) - len(named):
-        yield f"clients of Redis use {more:,} more such commands: see its INFO commandstats"
+        yield (
+            f"clients of Redis use {more:,} more unsupported commands: see INFO commandstats on "
+            "Redis"
+        )
 
 
 def _missing(statistics: str, served: set[str]) -> dict[str, int]:
@@ -116,8 +119,8 @@ def _settings(source: Server, target: Server, fields: dict[str, str]) -> Iterato
     evicts = most not in (None, "0") and policy not in (None, "noeviction")
     if evicts and _setting_of(target, "maxmemory-policy") != policy:
         yield (
-            f"Redis evicts keys beyond {most} bytes (maxmemory-policy {policy}), and Flo evicts"
-            " none, so its disk can fill: give the keys of a cache a time to live"
+            f"Redis evicts keys beyond {most} bytes (maxmemory-policy {policy}), but Flo never "
+            "evicts keys, so its disk can fill: set a time to live on cache keys"
         )
     flags = _value(_ask(source, "CONFIG", "GET", _EVENTS))
     if flags is None:
@@ -127,7 +130,7 @@ def _settings(source: Server, target: Server, fields: dict[str, str]) -> Iterato
         )
     elif _events_in(flags) - _events_in(_setting_of(target, _EVENTS) or ""):
         (known,) = target.call("COMMAND", "INFO", "config|set")
-        remedy = f"send it CONFIG SET {_EVENTS} '{flags}'" if known else "upgrade it first"
+        remedy = f"send Flo CONFIG SET {_EVENTS} '{flags}'" if known else "upgrade Flo first"
         yield f"Redis sends keyspace notifications ({flags}) that Flo does not send: {remedy}"
 
 
@@ -158,6 +161,6 @@ def _extensions(source: Server, info: str, fields: dict[str, str]) -> Iterator[s
     users = _ask(source, "ACL", "USERS")
     if isinstance(users, list) and len(users) > 1:
         yield (
-            f"Redis has {len(users):,} users, which are not copied: make an API key for each with"
-            " flo key create, and give it to its clients as their password"
+            f"Redis has {len(users):,} users, which are not copied: create an API key for each "
+            "with flo key create, and use it as the password of that user's clients"
         )

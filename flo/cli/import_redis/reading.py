@@ -57,7 +57,7 @@ class Key:
     def accepts(self, reply: Reply) -> bool:
         """Notes a refusal by the source as the key's problem."""
         if isinstance(reply, Exception):
-            self.problem = f"Redis refuses to read it: {reply}"
+            self.problem = f"Redis refuses to read the key: {reply}"
         return not self.problem
 
 
@@ -118,11 +118,11 @@ class Reader:
         keys = [Key(name, MISSING, span) for name in names]
         for key, kind, ttl_ms in zip(keys, replies[::2], replies[1::2], strict=True):
             if len(key.name) > KEY_BYTES_MAX or 0 in key.name:
-                key.problem = f"a name may have at most {KEY_BYTES_MAX} bytes, and no NUL"
+                key.problem = f"a key name may have at most {KEY_BYTES_MAX} bytes, and no NUL"
             elif key.accepts(kind) and key.accepts(ttl_ms) and kind != b"none":
                 key.ttl_ms, key.type = ttl_ms, KEY_TYPES.get(kind, STRING)
                 if kind not in KEY_TYPES:
-                    key.problem = f"Flo does not serve the type {kind.decode()}"
+                    key.problem = f"Flo does not support the Redis type {kind.decode()}"
         wanted = [key for key in keys if not key.problem]
         sizes = self.source.send([(key.type.size, key.name) for key in wanted])
         for key, size in zip(wanted, sizes, strict=True):

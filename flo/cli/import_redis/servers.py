@@ -42,7 +42,7 @@ class Server:
         self, name: str, urls: Sequence[str], timeout_s: float, password: str | None = None
     ) -> None:
         self.name = name
-        advice = f"give them as redis://USER:PASSWORD@HOST, or set {PASSWORD_VARIABLE}"
+        advice = f"pass them as redis://USER:PASSWORD@HOST, or set {PASSWORD_VARIABLE}"
         self.credentials = f"the user and password ({advice})"
         """What it is said not to accept, with the remedy."""
         self._patience_s = _TIMEOUTS * timeout_s

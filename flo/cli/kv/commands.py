@@ -36,7 +36,7 @@ from flo.types import (
 )
 
 _stale = click.option(
-    "--stale", is_flag=True, help="Read from any replica; the answer may be out of date."
+    "--stale", is_flag=True, help="Read from any replica; the result may be out of date."
 )
 
 
@@ -143,7 +143,7 @@ class _GetOptions(TypedDict):
 @global_options
 @pass_settings
 def get_key(settings: Settings, key: str, **options: Unpack[_GetOptions]) -> None:
-    """Print the value of KEY; exit code 1 when there is none. Of a counter it prints the number.
+    """Print the value of KEY; exit code 1 when it does not exist. A counter is printed as a number.
 
     --block waits until KEY exists, --wait until it has a newer version than now. If that does not
     happen in time, the exit code is 1.
@@ -163,7 +163,11 @@ def get_key(settings: Settings, key: str, **options: Unpack[_GetOptions]) -> Non
     async def work(client: FloClient) -> int:
         found = await _get(client, key, options)
         if found is None:
-            late = f"no newer version of {key} came" if options["wait"] else f"no such key: {key}"
+            late = (
+                f"no newer version of {key} was written in time"
+                if options["wait"]
+                else f"no such key: {key}"
+            )
             output.print_not_found(late, settings.output_format)
             return EXIT_NO
         if settings.output_format == "json":
@@ -194,7 +198,7 @@ async def _get(client: FloClient, key: str, options: _GetOptions) -> GetResult |
 def get_keys(settings: Settings, keys: tuple[str, ...], stale: bool) -> None:
     """Print several keys with their values; exit code 1 when one is missing.
 
-    Prints a line for each: key, tab, value. Of a missing key it prints the key alone.
+    Prints one line per result: key, tab, value. A missing key is printed without a value.
 
     \b
     JSON: {"entries": [{"key", "found": true, "value", "version"}, {"key", "found": false}]}
@@ -225,8 +229,8 @@ def get_keys(settings: Settings, keys: tuple[str, ...], stale: bool) -> None:
 def list_keys(settings: Settings, prefix: str, limit: int, *, keys_only: bool, stale: bool) -> None:
     """List the keys that begin with PREFIX, in byte order, with their values.
 
-    Prints a line for each: key, tab, value. Keys that are written or deleted meanwhile may or may
-    not be listed.
+    Prints one line per result: key, tab, value. Keys that are written or deleted meanwhile may or
+    may not be listed.
 
     \b
     JSON: {"entries": [{"key", "found": true, "value", "version"}], "more"},

@@ -27,8 +27,10 @@ class _Options(TypedDict):
 @click.command("delete")
 @click.argument("key", required=False, metavar="KEY...")
 @click.argument("more", nargs=-1, metavar="")
-@click.option("--prefix", metavar="P", help="All keys that begin with this text; needs --force.")
-@click.option("--force", is_flag=True, help="With --prefix: delete them, do not only count.")
+@click.option("--prefix", metavar="P", help="Delete all keys with this prefix; requires --force.")
+@click.option(
+    "--force", is_flag=True, help="With --prefix: delete the keys instead of counting them."
+)
 @click.option(
     "--everything", is_flag=True, help="Allow an empty --prefix: all keys of the namespace."
 )
@@ -41,7 +43,7 @@ def delete_keys(
 ) -> None:
     """Delete keys; exit code 1 when one did not exist.
 
-    With --prefix it prints how many keys there are, with exit code 1, until --force is added.
+    With --prefix but without --force, it only counts the matching keys and exits with 1.
 
     \b
     JSON: {"key", "deleted"}, with --txn {"key", "txn"}; for several keys {"keys", "deleted": N},
@@ -53,11 +55,11 @@ def delete_keys(
     keys = () if key is None else (key, *more)
     prefix, cas, txn = options["prefix"], options["cas"], options["txn"]
     if (prefix is None) == (not keys):
-        raise click.UsageError("give either KEY or --prefix")
+        raise click.UsageError("pass either KEY or --prefix")
     if (prefix is not None or len(keys) > 1) and (cas, txn) != (None, None):
-        raise click.UsageError("--cas and --txn are for one KEY")
+        raise click.UsageError("--cas and --txn require exactly one KEY")
     if prefix is None and (options["force"] or options["everything"]):
-        raise click.UsageError("--force and --everything are for --prefix")
+        raise click.UsageError("--force and --everything require --prefix")
     if prefix == "" and not options["everything"]:
         raise click.UsageError(
             "--prefix is empty, which means all keys of the namespace: add --everything if you mean"

@@ -30,7 +30,7 @@ from flo.wire.limits import HISTORY_ENTRIES_MAX
 def history(settings: Settings, key: str, limit: int) -> None:
     """Print the last versions of KEY, newest first; exit code 1 when there are none.
 
-    Prints a line for each: version, tab, time (UTC), tab, value. A key keeps up to 64 versions
+    Prints one line per result: version, tab, time (UTC), tab, value. A key keeps up to 64 versions
     before the current one, as many as fit in 64 KiB; see flo namespace set. Those of a deleted key
     are kept for up to an hour.
 
@@ -78,7 +78,9 @@ def json_get(settings: Settings, key: str, path: str) -> None:
     async def work(client: FloClient) -> int:
         found = await client.kv.json_get(key, path)
         if found is None:
-            output.print_not_found(f"nothing at {path} of {key}", settings.output_format)
+            output.print_not_found(
+                f"no value at JSON path {path} of key {key}", settings.output_format
+            )
             return EXIT_NO
         if settings.output_format == "json":
             document = {"key": key, "path": path, "version": found.version}
@@ -102,9 +104,9 @@ def json_set(
 ) -> None:
     """Set a part of the JSON document KEY; `-` reads JSON from stdin.
 
-    PATH $ replaces the whole document, or creates it. For any other PATH the document must exist,
-    with all of PATH but its last step; otherwise the exit code is 1. The other parts and the time
-    to live stay.
+    PATH $ replaces the whole document, or creates it. For any other PATH the document and the
+    parent of PATH must exist; otherwise the exit code is 1. The rest of the document and its time
+    to live are unchanged.
 
     \b
     JSON: {"key", "path", "version"}

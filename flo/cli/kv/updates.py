@@ -50,7 +50,7 @@ def increment(settings: Settings, key: str, *, by: int, txn: int | None) -> None
 def touch_key(settings: Settings, key: str, *, ttl: int, txn: int | None) -> None:
     """Set the time to live of KEY; exit code 1 when it does not exist.
 
-    Value and version stay.
+    The value and version are unchanged.
 
     \b
     JSON: {"key", "ttl_ms"}, with --txn {"key", "txn"}

@@ -52,18 +52,21 @@ class _WatchOptions(TypedDict):
 
 @click.command("watch")
 @click.argument("key", required=False)
-@click.option("--prefix", metavar="P", help="All keys that begin with this text.")
-@click.option("--after", metavar="POS", help="Only what has changed since; POS is from the JSON.")
-@click.option("--tail", is_flag=True, help="Only changes from now on.")
+@click.option("--prefix", metavar="P", help="Watch all keys with this prefix.")
+@click.option(
+    "--after",
+    metavar="POS",
+    help="Resume after this position, taken from the JSON output of an earlier watch.",
+)
+@click.option("--tail", is_flag=True, help="Print only future changes, not the current values.")
 @number_option("--limit", "N", "Stop after this number of changes. [never]")
 @global_options
 @pass_settings
 def watch_keys(settings: Settings, key: str | None, **options: Unpack[_WatchOptions]) -> None:
     """Print the value of KEY and each change of it, until Ctrl-C.
 
-    Prints a line for each: key, tab, value, or the number of a counter. Of a deleted or expired key
-    it prints the key alone.
-    Several quick changes of a key may be printed as one.
+    Prints one line per result: key, tab, value, or the number of a counter. A deleted or expired
+    key is printed without a value. Several quick changes of a key may be printed as one.
 
     \b
     JSON: {"key", "value", "version", "position"} on a line for each; {"key", "deleted": true,
@@ -74,7 +77,7 @@ def watch_keys(settings: Settings, key: str | None, **options: Unpack[_WatchOpti
     Example: flo kv watch --prefix config/
     """
     if (key is None) == (options["prefix"] is None):
-        raise click.UsageError("give either KEY or --prefix")
+        raise click.UsageError("pass either KEY or --prefix")
 
     async def work(client: FloClient) -> int:
         left = options["limit"]
@@ -98,8 +101,8 @@ def _print_change(settings: Settings, change: KVChange) -> None:
         output.print_json(_fields(change))
     elif change.compacted:
         echo(
-            "flo: some changes are no longer known: all current keys follow, and those that do not"
-            " are gone",
+            "flo: the watch missed changes that are no longer retained: all current keys follow, "
+            "and any key that is not listed no longer exists",
             err=True,
         )
     elif change.value is None:

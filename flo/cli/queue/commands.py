@@ -36,7 +36,7 @@ _count = click.option(
 
 @click.group("queue", cls=Group)
 def queue_group() -> None:
-    """Put messages into queues, and take them out.
+    """Enqueue and dequeue messages, and manage queues.
 
     The first enqueue creates a queue. A dequeued message is leased: acknowledging it deletes it;
     otherwise it is delivered again when the lease ends. After five deliveries it becomes a dead
@@ -77,7 +77,7 @@ class _EnqueueOptions(TypedDict):
     show_default=True,
     type=click.IntRange(0, 255),
     metavar="N",
-    help="0 to 255; lower numbers are delivered first.",
+    help="Priority, 0 to 255; lower numbers are delivered first.",
 )
 @duration_option(
     "--delay", "Deliver the messages after this time.", least=0, most=TTL_MS_MAX, default=0
@@ -105,7 +105,7 @@ def enqueue(
     """
     given = data.values_of(payloads, options["file"])
     if options["dedup_key"] is not None and len(given) > 1:
-        raise click.UsageError("--dedup-key is for one message: give one DATA")
+        raise click.UsageError("--dedup-key applies to one message: pass exactly one DATA argument")
     how = EnqueueOptions(
         priority=options["priority"], delay_ms=options["delay"], dedup_key=options["dedup_key"]
     )
@@ -132,7 +132,9 @@ def enqueue(
 @click.argument("queue")
 @_count
 @block_option
-@duration_option("--visibility", "Length of the lease. [setting of the queue, 30000 by default]")
+@duration_option(
+    "--visibility", "Lease duration (visibility timeout). [the queue's setting, 30000 by default]"
+)
 @global_options
 @pass_settings
 def dequeue(
@@ -140,7 +142,7 @@ def dequeue(
 ) -> None:
     """Take messages out of QUEUE; exit code 1 when there are none.
 
-    Prints a line for each: sequence number, tab, payload. Acknowledge each message when it is
+    Prints one line per result: sequence number, tab, payload. Acknowledge each message when it is
     processed; otherwise it is delivered again.
 
     \b
@@ -167,7 +169,7 @@ def dequeue(
 def peek(settings: Settings, queue: str, *, count: int) -> None:
     """Print the next messages of QUEUE without taking them; exit code 1 when there are none.
 
-    Prints a line for each: sequence number, tab, payload.
+    Prints one line per result: sequence number, tab, payload.
 
     \b
     JSON: {"queue", "messages": [...]}, as of flo queue dequeue
@@ -210,8 +212,8 @@ def ack(settings: Settings, queue: str, sequences: tuple[int, ...]) -> None:
 @queue_group.command("nack")
 @click.argument("queue")
 @SEQUENCES
-@click.option("--dlq", is_flag=True, help="Move them to the dead letters.")
-@duration_option("--delay", "Deliver them again after this time.", least=0, default=0)
+@click.option("--dlq", is_flag=True, help="Move the messages to the dead-letter queue.")
+@duration_option("--delay", "Delay before redelivery.", least=0, default=0)
 @global_options
 @pass_settings
 def nack(
@@ -241,7 +243,9 @@ def nack(
 @queue_group.command("touch")
 @click.argument("queue")
 @SEQUENCES
-@duration_option("--extend", "Time from now. [setting of the queue, 30000 by default]")
+@duration_option(
+    "--extend", "New lease duration, counted from now. [the queue's setting, 30000 by default]"
+)
 @global_options
 @pass_settings
 def touch(

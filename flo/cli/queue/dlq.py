@@ -33,14 +33,14 @@ def dlq_group() -> None:
     show_default=True,
     type=click.IntRange(1, QUEUE_DLQ_LIMIT_MAX),
     metavar="N",
-    help="Maximum number to print.",
+    help="Maximum number of results to print.",
 )
 @global_options
 @pass_settings
 def list_letters(settings: Settings, queue: str, limit: int) -> None:
     """List the dead letters of QUEUE, oldest first; exit code 1 when there are none.
 
-    Prints a line for each: sequence number, tab, payload.
+    Prints one line per result: sequence number, tab, payload.
 
     \b
     JSON: {"queue", "messages": [...]}, as of flo queue dequeue
@@ -59,8 +59,10 @@ def list_letters(settings: Settings, queue: str, limit: int) -> None:
 @dlq_group.command("requeue")
 @click.argument("queue")
 @click.argument("sequences", nargs=-1, type=SEQUENCE, metavar="[SEQ...]")
-@click.option("--all", "everything", is_flag=True, help="All dead letters of the queue.")
-@duration_option("--delay", "Deliver them after this time.", least=0, default=0)
+@click.option("--all", "everything", is_flag=True, help="Requeue all dead letters of the queue.")
+@duration_option(
+    "--delay", "Delay before the requeued dead letters are delivered.", least=0, default=0
+)
 @global_options
 @pass_settings
 def requeue(
@@ -78,7 +80,7 @@ def requeue(
     Example: flo queue dlq requeue mail 3
     """
     if everything == bool(sequences):
-        raise click.UsageError("give either SEQ or --all")
+        raise click.UsageError("pass either SEQ or --all")
 
     async def work(client: FloClient) -> int:
         options = DlqRequeueOptions(delay_ms=delay)

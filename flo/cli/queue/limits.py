@@ -21,22 +21,28 @@ _AT_ONCE = 64
 
 @click.command("limit")
 @click.argument("queue")
-@number_option("--max-messages", "N", "Messages; 0: no limit.", least=0, most=QUOTA_MAX)
+@number_option(
+    "--max-messages",
+    "N",
+    "Maximum number of messages in the queue; 0: no limit.",
+    least=0,
+    most=QUOTA_MAX,
+)
 @click.option(
     "--max-bytes",
     metavar="N",
     callback=max_bytes_of,
-    help="Bytes of their payloads, such as 512MiB; 0: no limit.",
+    help="Maximum total payload size, such as 512MiB; 0: no limit.",
 )
 @global_options
 @pass_settings
 def limit_queue(
     settings: Settings, queue: str, *, max_messages: int | None, max_bytes: int | None
 ) -> None:
-    """Limit what QUEUE may hold, and create it if needed.
+    """Limit the size of QUEUE, and create it if needed.
 
     An enqueue that would exceed a limit is refused. Ready, delayed and leased messages count; dead
-    letters do not. A limit that is not given stays. This needs the right admin.
+    letters do not. An omitted limit is unchanged. This needs the admin permission.
 
     \b
     JSON: {"queue", "max_messages", "max_bytes"}; null for what was not given
@@ -45,7 +51,7 @@ def limit_queue(
     Example: flo queue limit mail --max-messages 100000 --max-bytes 512MiB
     """
     if max_messages is None and max_bytes is None:
-        raise click.UsageError("give --max-messages or --max-bytes; 0 removes a limit")
+        raise click.UsageError("pass --max-messages or --max-bytes; 0 removes a limit")
 
     async def work(client: FloClient) -> int:
         await client.queue.set_limits(queue, max_messages=max_messages, max_bytes=max_bytes)

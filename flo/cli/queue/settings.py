@@ -69,7 +69,7 @@ async def find_queues(client: FloClient, prefix: str, limit: int) -> tuple[list[
 def info(settings: Settings, queue: str) -> None:
     """Print how many messages of QUEUE are ready, delayed, leased and dead.
 
-    A queue that does not exist has none.
+    All counts are 0 for a queue that does not exist.
 
     \b
     JSON: {"queue", "ready", "delayed", "leased", "dead", "delivery"}; delivery: lease or consume
@@ -97,7 +97,7 @@ def info(settings: Settings, queue: str) -> None:
     type=click.Choice(["lease", "consume"]),
     help="lease: at least once; consume: deleted when dequeued, so at most once.",
 )
-@duration_option("--visibility", "Length of leases.")
+@duration_option("--visibility", "Lease duration (visibility timeout) of dequeued messages.")
 @number_option(
     "--max-attempts",
     "N",
@@ -117,7 +117,7 @@ def configure(
     retry: int | None,
     retry_max: int | None,
 ) -> None:
-    """Change the settings of QUEUE, or create it. Settings that are not given stay, but --retry and
+    """Change the settings of QUEUE, or create it. Omitted settings are unchanged, but --retry and
     --retry-max are set together.
 
     \b
@@ -128,7 +128,9 @@ def configure(
     Example: flo queue configure mail --visibility 60000 --max-attempts 10
     """
     if {delivery, visibility, max_attempts, retry, retry_max} == {None}:
-        raise click.UsageError("give --delivery, --visibility, --max-attempts or --retry")
+        raise click.UsageError(
+            "pass at least one of --delivery, --visibility, --max-attempts or --retry"
+        )
     options = QueueConfigureOptions(
         delivery=None if delivery is None else Delivery[delivery.upper()],
         visibility_ms=visibility,

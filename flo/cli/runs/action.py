@@ -47,7 +47,7 @@ def action_group() -> None:
 @click.argument("name")
 @duration_option(
     "--timeout",
-    "How long a silent worker holds a run; 0 is no limit. [30000]",
+    "How long a worker may hold a run without renewing its lease; 0: no limit. [30000]",
     least=0,
     default=30_000,
 )
@@ -105,7 +105,7 @@ def invoke(
     exit code is 1 unless the run completes.
 
     \b
-    JSON: {"id"}; with --wait as of flo run show
+    JSON: {"id"}; with --wait as for flo run show
 
     \b
     Example: flo action invoke resize '{"width": 640}' --idempotency-key photo-7
@@ -137,7 +137,7 @@ def status(settings: Settings, run_id: str, *, follow: bool) -> None:
     """Show a run, as flo run show does.
 
     \b
-    JSON: {"id", "state", "output", "error", ...}, as of flo run show
+    JSON: {"id", "state", "output", "error", ...}, as for flo run show
 
     \b
     Example: flo action status r0a3g1k7c5m2e8d4q6b9f0h1j2s
@@ -155,7 +155,7 @@ def runs(settings: Settings, name: str, states: tuple[str, ...], limit: int) -> 
     """List the runs of an action, newest first.
 
     \b
-    JSON: {"runs": [...], "more"}, as of flo run ls
+    JSON: {"runs": [...], "more"}, as for flo run ls
 
     \b
     Example: flo action runs resize --state failed

@@ -64,7 +64,7 @@ def emit(
     async def work(client: FloClient) -> int:
         emitted = await client.emit(name, data, key=key)
         if emitted.existed and settings.output_format == "text":
-            echo("flo: an event with this key exists, so no other was emitted", err=True)
+            echo("flo: an event with this key exists, so no new event was emitted", err=True)
         lines = [emitted.id, *(f"{run}\t{escaped(each)}" for each, run in emitted.runs.items())]
         output.print_result(asdict(emitted), "\n".join(lines), settings.output_format, keep="\n\t")
         return EXIT_OK
@@ -80,7 +80,7 @@ def emit(
     type=click.IntRange(1, _LIST_MAX),
     default=20,
     show_default=True,
-    help="Maximum number to list.",
+    help="Maximum number of events to list.",
 )
 @global_options
 @pass_settings

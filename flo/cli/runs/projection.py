@@ -39,7 +39,7 @@ def projection_group() -> None:
 @global_options
 @pass_settings
 def ls(settings: Settings) -> None:
-    """List the projections, how many events they are behind, and what stops them.
+    """List the projections, how many events they are behind, and their errors.
 
     \b
     JSON: {"projections": [{"name", "mode", "state", "on", "version", "has_runner", "sequence",
@@ -105,7 +105,8 @@ def get(settings: Settings, name: str, key: str | None) -> None:
 @global_options
 @pass_settings
 def rebuild(settings: Settings, name: str, *, wait: bool) -> None:
-    """Have the workers apply all events to new states. An external projection repeats its effects.
+    """Rebuild a projection by replaying all events. An external projection repeats its side
+    effects.
 
     With --wait the exit code is 1 if an error or a pause stops it. Ctrl-C ends only the waiting.
     It does not wait for a SQL projection, which each node rebuilds when it is queried.
@@ -137,7 +138,7 @@ async def _rebuilt(client: FloClient, info: ProjectionInfo) -> ProjectionInfo:
     progress = Progress("rebuilt", things="events")
     try:
         while info.state == "rebuilding":
-            lack = "" if info.has_runner else "; it waits for a worker"
+            lack = "" if info.has_runner else "; waiting for a worker"
             done = (info.rebuild_done or 0) - progress.count
             progress.add(done, f" of {info.rebuild_total:,}{lack}")
             await asyncio.sleep(_LOOK_S)

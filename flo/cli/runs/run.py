@@ -55,7 +55,7 @@ def start(
     INPUT is JSON; - reads stdin. With --wait the exit code is 1 unless the run completes.
 
     \b
-    JSON: {"id", "existed"}; with --wait as of flo run show
+    JSON: {"id", "existed"}; with --wait as for flo run show
 
     \b
     Example: flo run start greet '"Ada"' --wait
@@ -72,7 +72,7 @@ def start(
             labels=options["labels"],
         )
         if run.existed and settings.output_format == "text":
-            echo("flo: a run with this key exists, so no other was started", err=True)
+            echo("flo: a run with this key exists, so no new run was started", err=True)
         if options["wait"]:
             return await print_end(client, settings, run.id)
         output.print_result({"id": run.id, "existed": run.existed}, run.id, settings.output_format)
@@ -101,7 +101,7 @@ def ls(settings: Settings, name: str | None, limit: int, **filters: Unpack[Filte
     """
     if name is not None:
         if filters["function"] is not None:
-            raise click.UsageError("give either FUNCTION or --function")
+            raise click.UsageError("pass either FUNCTION or --function")
         filters["function"] = name
     with_client(settings, lambda client: list_runs(client, settings, filters, limit))
 
@@ -133,8 +133,9 @@ def show(settings: Settings, run_id: str, *, follow: bool) -> None:
     "--at",
     metavar="TIME",
     callback=read_moment,
-    help="Show the run as it was then: '2026-03-01 14:05:09.250', '14:05' or '2h ago'; local"
-    " unless it has a zone. Digits alone are unix milliseconds.",
+    help="Show the run as it was at this time, such as '2026-03-01 14:05:09.250', '14:05' or "
+    "'2h ago'. Local time unless it includes a time zone; a plain number is Unix "
+    "milliseconds.",
 )
 @global_options
 @pass_settings
@@ -143,7 +144,7 @@ def history(settings: Settings, run_id: str, at: int | None) -> None:
 
     \b
     JSON: {"entries": [{"at_ms", "type", "summary", "significant", "step", "name", "output",
-      "former", "reason", "by"}]}; with --at as of flo run show
+      "former", "reason", "by"}]}; with --at as for flo run show
 
     \b
     Example: flo run history r0a3g1k7c5m2e8d4q6b9f0h1j2s
@@ -182,7 +183,7 @@ def patch(
     Example: flo run patch r0a3g1k7c5m2e8d4q6b9f0h1j2s charge true --reason 'paid by phone'
     """
     if value is None and file is None:
-        raise click.UsageError("give the step's new output as VALUE, or with --file")
+        raise click.UsageError("pass the step's new output as VALUE, or with --file")
     data = input_of(value, file, raw=raw, name="VALUE")
     wanted = int(step) if step.isascii() and step.isdigit() and len(step) < 10 else step
 
@@ -198,14 +199,15 @@ def patch(
 @run_group.command("accept")
 @run_argument
 @click.argument("step", type=click.IntRange(0, STEPS_MAX))
-@click.option("--reason", default="", help="The run's history keeps it.")
+@click.option("--reason", default="", help="Reason, stored in the run's history.")
 @global_options
 @pass_settings
 def accept(settings: Settings, run_id: str, step: int, reason: str) -> None:
-    """Accept the stored STEP for which a run is blocked.
+    """Unblock a run whose code no longer matches the stored STEP.
 
-    flo run show has the number. Code that asks for the step with other arguments gets its result.
-    If the code does not ask for it, the run continues without it and the stored steps after it.
+    flo run show prints the step number. If the code calls the step with different arguments, it
+    gets the stored result. If the code no longer calls it, the run continues without that step and
+    the stored steps after it.
 
     \b
     JSON: {"id", "accepted"}
@@ -236,7 +238,8 @@ def send(
 ) -> None:
     """Send a run the message NAME; exit code 1 when it has ended.
 
-    VALUE is JSON; - reads stdin. The run keeps the message until it receives one of this name.
+    VALUE is JSON; - reads stdin. The run keeps the message until its code asks for a message with
+    this name.
 
     \b
     JSON: {"id", "sent"}
@@ -328,7 +331,9 @@ def delete(settings: Settings, *, dry_run: bool, **filters: Unpack[Filters]) -> 
 
 @run_group.command("retry")
 @click.argument("run_id", metavar="[RUN]", required=False)
-@number_option("--from-step", "N", "Also repeat the steps from N on.", least=0, most=STEPS_MAX)
+@number_option(
+    "--from-step", "N", "Also repeat step N and all later steps.", least=0, most=STEPS_MAX
+)
 @function_option()
 @filter_options
 @dry_run_option
@@ -361,7 +366,7 @@ def retry(
     if run_id is not None:
         _order(settings, run_id, lambda run: run.retry(from_step), "retried", "has not ended")
     elif from_step is not None:
-        raise click.UsageError("--from-step names a step of one run: give RUN instead of a filter")
+        raise click.UsageError("--from-step applies to a single run: pass RUN instead of a filter")
     else:
         change_all(
             settings,

@@ -24,7 +24,7 @@ _DONE = {"retry": "retried", "cancel": "cancelled", "delete": "deleted"}
 Change: TypeAlias = Callable[[FloClient, Callable[[BulkResult], None]], Awaitable[BulkResult]]
 
 dry_run_option = click.option(
-    "--dry-run", is_flag=True, help="Count the runs that match the filter, and change none."
+    "--dry-run", is_flag=True, help="Count the runs that match the filter without changing them."
 )
 
 
@@ -32,12 +32,12 @@ def check_selection(run_id: str | None, filters: Filters, *, dry_run: bool) -> N
     """Raises UsageError unless there is either a run or a filter."""
     if run_id is None and not is_set(filters):
         raise click.UsageError(
-            "give RUN, or select runs with --function, --state, --key, --label, --since or --until"
+            "pass RUN, or select runs with --function, --state, --key, --label, --since or --until"
         )
     if run_id is not None and (is_set(filters) or dry_run):
         raise click.UsageError(
-            "RUN is one run, and takes no filter or --dry-run: leave it out, and name a function"
-            " with --function"
+            "RUN is a single run's id, and takes no filter or --dry-run: to select the runs of a "
+            "function, replace it with --function NAME"
         )
 
 
@@ -45,8 +45,8 @@ def change_all(settings: Settings, verb: str, change: Change, *, dry_run: bool) 
     # An open cluster ignores it, and the runs of all keys would be selected.
     if KEY_FLAG in settings.key_flags and not looks_like_key(settings.key_flags[KEY_FLAG]):
         raise click.UsageError(
-            f"--key before `{verb}` is the API key, and this value is not one. To select runs by"
-            f" their key, put --key after `{verb}`"
+            f"--key before `{verb}` is the API key, but this value does not look like an API key. "
+            f"To select runs by idempotency key, put --key after `{verb}`"
         )
     is_text = settings.output_format == "text"
     latest: BulkResult | None = None
@@ -71,8 +71,8 @@ def change_all(settings: Settings, verb: str, change: Change, *, dry_run: bool) 
         except BaseException:
             if is_text and latest is not None and latest.changed:
                 echo(
-                    f"flo: stopped early, having {_DONE[verb]} at least {latest.changed:,}: repeat"
-                    " the command for the others",
+                    f"flo: stopped early, having {_DONE[verb]} at least {latest.changed:,} of the "
+                    "runs: repeat the command for the rest",
                     err=True,
                 )
             raise

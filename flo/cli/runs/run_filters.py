@@ -60,8 +60,9 @@ def filter_options(command: _C) -> _C:
             "--since",
             metavar="TIME",
             callback=_first_moment,
-            help="Only runs created at or after this time: '2026-03-01 14:05', '14:05' or"
-            " '2h ago'; local unless it has a zone. Digits alone are unix milliseconds.",
+            help="Only runs created at or after this time, such as '2026-03-01 14:05', "
+            "'14:05' or '2h ago'. Local time unless it includes a time zone; a plain "
+            "number is Unix milliseconds.",
         ),
         click.option(
             "--until",
@@ -85,7 +86,7 @@ def _key(ctx: click.Context, _param: click.Parameter, values: tuple[str, ...]) -
         ctx.ensure_object(Settings).key_flags[KEY_FLAG] = each
     keys = [each for each in values if not looks_like_key(each)]
     if len(keys) > 1:
-        raise click.BadParameter("a run has one key: give it once")
+        raise click.BadParameter("a run has only one idempotency key: pass the option once")
     return keys[0] if keys else None
 
 

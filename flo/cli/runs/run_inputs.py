@@ -16,7 +16,7 @@ from flo.wire.limits import TTL_MS_MAX, U8_MAX
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
 _C = TypeVar("_C", bound=Callable[..., object])
-_OR_RAW = "or give --raw to send the bytes unchanged"
+_OR_RAW = "or pass --raw to send the bytes unchanged"
 _MS_DIGITS = range(12, 15)
 """Fewer digits may be a date."""
 
@@ -56,16 +56,18 @@ def start_options(command: _C) -> _C:
         idempotency_option(
             "--idempotency-key", text="Idempotency key: a second start returns the existing run."
         ),
-        duration_option("--delay", "Begin after this time.", least=0, most=TTL_MS_MAX, default=0),
+        duration_option(
+            "--delay", "Delay before the run starts.", least=0, most=TTL_MS_MAX, default=0
+        ),
         click.option(
             "--priority",
             metavar="N",
             type=click.IntRange(0, U8_MAX),
             default=DEFAULT_PRIORITY,
             show_default=True,
-            help="Runs with a higher priority are taken first.",
+            help="Runs with a higher priority start first.",
         ),
-        label_option("Only for a worker with this label."),
+        label_option("Run only on a worker with this label."),
         click.option("--wait", is_flag=True, help="Wait until the run ends, and print its result."),
     ]
     for option in reversed(options):
@@ -118,14 +120,14 @@ def read_moment(_ctx: click.Context, _param: click.Parameter, value: str | None)
         return parse_time(value, datetime.now().astimezone())
     except ValueError:
         raise click.BadParameter(
-            f"{value!r} is no time here: give one as '2026-03-01 14:05:09.250', '14:05' or"
-            " '2h ago', or as unix milliseconds"
+            f"{value!r} is not a valid time: use a form such as '2026-03-01 14:05:09.250', "
+            "'14:05' or '2h ago', or Unix milliseconds"
         ) from None
 
 
 def _parse(text: str) -> object:
     def refuse(constant: str) -> NoReturn:
-        raise ValueError(f"JSON has no {constant}")
+        raise ValueError(f"JSON does not allow {constant}")
 
     return json.loads(text, parse_constant=refuse)
 
@@ -148,5 +150,7 @@ def _labels(
         elif key and equals:
             found[key] = _json_or_text(value)
         else:
-            raise click.BadParameter(f"{each!r} is not a label: write KEY=VALUE, as gpu=true")
+            raise click.BadParameter(
+                f"{each!r} is not a label: write KEY=VALUE, for example gpu=true"
+            )
     return found

@@ -141,4 +141,4 @@ def _step_row(run: RunInfo, step: RunStep) -> tuple[str, ...]:
 
 def brief(value: bytes | str, most: int) -> str:
     text = value if isinstance(value, str) else value.decode(errors="backslashreplace")
-    return text if len(text) <= most else f"{text[:most]}... (all with --format json)"
+    return text if len(text) <= most else f"{text[:most]}... (full text with --format json)"

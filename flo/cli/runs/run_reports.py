@@ -28,9 +28,11 @@ _HEADER = ("RUN", "FUNCTION", "STATE", "CREATED", "TOOK", "STEPS", "BLOCKED", "K
 _ALWAYS_SHOWN = _HEADER.index("BLOCKED")
 
 run_argument = click.argument("run_id", metavar="RUN")
-follow_option = click.option("--follow", "-f", is_flag=True, help="Print changes until it ends.")
+follow_option = click.option(
+    "--follow", "-f", is_flag=True, help="Print changes until the run ends."
+)
 runs_limit_option = number_option(
-    "--limit", "N", "Maximum number to print. [100]", most=LIST_MAX - 1, default=100
+    "--limit", "N", "Maximum number of runs to print. [100]", most=LIST_MAX - 1, default=100
 )
 
 

@@ -121,7 +121,7 @@ def run(settings: Settings, function: str, *, wait: bool) -> None:
     The scheduled times do not change. With --wait the exit code is 1 unless the run completes.
 
     \b
-    JSON: {"id"}; with --wait as of flo run show
+    JSON: {"id"}; with --wait as for flo run show
 
     \b
     Example: flo schedule run report

@@ -37,7 +37,9 @@ def secret_group() -> None:
 @secret_group.command("set", context_settings={"allow_extra_args": True})
 @click.argument("name")
 @click.option("--file", type=click.File("rb"), help="Take the value from this file, unchanged.")
-@click.option("--description", metavar="TEXT", help="What it is for; stored unencrypted.")
+@click.option(
+    "--description", metavar="TEXT", help="Description of the secret; stored unencrypted."
+)
 @global_options
 @pass_settings
 def set_secret(
@@ -55,7 +57,10 @@ def set_secret(
     Example: flo secret set STRIPE_KEY --file key.txt
     """
     if click.get_current_context().args or "=" in name:
-        raise click.UsageError("the value is no argument: give it on stdin, or with --file")
+        raise click.UsageError(
+            "a secret's value cannot be an argument, which other users could see: pass it on "
+            "stdin, or with --file"
+        )
     try:
         check_name(name)
     except ValidationError as error:
@@ -80,13 +85,13 @@ def _value(name: str, file: BinaryIO | None) -> str:
         data = data[:-1].removesuffix(b"\r") if data.endswith(b"\n") else data
         if not data:
             # Most often the command before the pipe has failed.
-            raise click.UsageError("stdin is empty: for an empty value, give --file /dev/null")
+            raise click.UsageError("stdin is empty: for an empty value, pass --file /dev/null")
     if len(data) > SECRET_BYTES_MAX:
         raise click.UsageError(f"the value is too long: at most {SECRET_BYTES_MAX} bytes")
     try:
         text = data.decode()
     except UnicodeDecodeError:
-        raise click.UsageError("the value is no UTF-8 text: encode it with base64") from None
+        raise click.UsageError("the value is not UTF-8 text: encode it with base64") from None
     warn_about_content(data, None if file is None else getattr(file, "name", "stdin"))
     return text
 

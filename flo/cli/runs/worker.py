@@ -61,13 +61,13 @@ def _memory_limit(_ctx: click.Context, _param: click.Parameter, value: str | Non
     if value is None:
         return None
     if not IS_POSIX:
-        raise click.BadParameter("it is not available on Windows: use --max-runs")
+        raise click.BadParameter("this option is not available on Windows: use --max-runs")
     try:
         limit = bytes_of(value)
     except (ValueProblemError, OverflowError):
         limit = 0
     if not _MEMORY_MIN <= limit <= _MEMORY_MAX:
-        raise click.BadParameter(f"{value!r} is no size from 1MiB to 16384GiB: write it as 512MiB")
+        raise click.BadParameter(f"{value!r} is not a size from 1MiB to 16384GiB, such as 512MiB")
     return limit
 
 
@@ -92,16 +92,17 @@ def _memory_limit(_ctx: click.Context, _param: click.Parameter, value: str | Non
 )
 @duration_option(
     "--grace",
-    "Seconds that a stop waits for running work; other workers then repeat it. [no limit]",
+    "Seconds to wait for running work at shutdown; other workers retry what is unfinished. [no "
+    "limit]",
     metavar="S",
     least=0,
 )
 @click.option(
     "--reload",
     is_flag=True,
-    help="Replace the processes when a Python file below the current directory changes.",
+    help="Restart the processes when a Python file under the current directory changes.",
 )
-@label_option("Also take runs that ask for this label.")
+@label_option("Also accept runs that require this label.")
 @click.option(
     "--id", "worker_id", metavar="ID", help="Name of the worker. [host name with a random suffix]"
 )
@@ -117,8 +118,8 @@ def start(settings: Settings, worker_id: str | None, **given: Unpack[_Given]) ->
     """Serve the functions of a flo.App until SIGTERM or Ctrl-C.
 
     MODULE is imported from the current directory or Python's path. The app runs in child processes,
-    which the worker replaces when they crash or hang. The worker waits for a cluster that is not
-    up. At a signal it finishes the jobs and steps that have begun.
+    which the worker replaces when they crash or hang. If the cluster is down, the worker waits for
+    it. On a signal it finishes the jobs and steps in progress.
 
     \b
     JSON: {"at_ms", "level", "logger", "message", "traceback"} on stderr for each line of the log
@@ -141,7 +142,7 @@ def check(settings: Settings, target: str) -> None:
     """Replay the open runs against an app's code, before it is deployed.
 
     No step runs, and nothing is stored. The exit code is 1 if a run would block, repeat a step or
-    fail at its input.
+    fail to decode its input.
 
     \b
     JSON: {"ok", "checked", "unmarked", "problems": [{"id", "function", "verdict", "reason"}]}

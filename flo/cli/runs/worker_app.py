@@ -25,7 +25,9 @@ def load_app(target: str) -> App:
         )
     module = _import(name)
     apps = [f"{name}:{key}" for key, value in vars(module).items() if isinstance(value, App)]
-    advice = f"give {' or '.join(apps)}" if apps else "make one with `app = flo.App(edition=2)`"
+    advice = (
+        f"give {' or '.join(apps)}" if apps else "create an app with `app = flo.App(edition=2)`"
+    )
     if not hasattr(module, attribute):
         place = getattr(module, "__file__", None) or "no file"
         raise ValidationError(f"the module {name} ({place}) has no {attribute!r}: {advice}")

@@ -106,7 +106,7 @@ class Child:
             return None
         if not late:
             is_over = self.blocked_s >= patience_s and self.profile is not None
-            return f"it was blocked for {self.blocked_s:.0f} s" if is_over else None
+            return f"its event loop was blocked for {self.blocked_s:.0f} s" if is_over else None
         self._done_s += TICK_S
         is_over = self.is_blocked or self._done_s >= _EXIT_S
         return _still_runs(late[0]) if self.is_retiring and is_over else None

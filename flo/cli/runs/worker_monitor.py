@@ -80,7 +80,7 @@ class ProcessMonitor:
             self.leave(Cause.RUNS)
 
     async def stay_listed(self, presence: Presence) -> None:
-        assert self._host is not None, "the worker has started"
+        assert self._host is not None, "the worker has not been started"
         options, functions = self._options, self._app.functions.values()
         concurrency = options.concurrency * options.processes
         registration = presence.registration._replace(max_concurrency=concurrency)
@@ -95,7 +95,9 @@ class ProcessMonitor:
         """Takes nothing more, and ends after the work that has begun."""
         if cause is Cause.SIGNAL and not self.is_stopped:
             self.is_stopped = True
-            _logger.info("stopping after the work that has begun; a second signal ends it at once")
+            _logger.info(
+                "stopping after the work in progress; send a second signal to stop immediately"
+            )
         if not self._is_leaving:
             self._is_leaving = True
             self._state.fields[Field.LEAVES] = cause

@@ -41,8 +41,8 @@ _LOOKS_TO_FREEZE = 8
 _LOOKS_TO_EXIT = 40
 _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _OF_EDITION = (
-    "the app %r has edition %d; App(edition=%d) selects rules and defaults that are safe through"
-    " deploys and outages"
+    "the app %r has edition %d; use App(edition=%d) for rules and defaults that are safer during "
+    "deploys and outages"
 )
 
 _logger = logging.getLogger("flo.worker")

@@ -32,9 +32,9 @@ from flo.cli.runs.worker_state import (
 from flo.exceptions import FloError
 
 _CAUSES = {
-    Cause.SIGNAL: "it got a signal",
-    Cause.RUNS: "it has reached --max-runs",
-    Cause.MEMORY: "it has passed --max-memory",
+    Cause.SIGNAL: "the process received a signal",
+    Cause.RUNS: "the process reached --max-runs",
+    Cause.MEMORY: "the process exceeded --max-memory",
     Cause.TIMEOUT: "timed-out code has not returned",
 }
 
@@ -136,7 +136,7 @@ class Supervisor:
                 _logger.warning("%s is replaced when its other runs have ended: %s", child, reason)
                 child.order(Order.RETIRE)
         if monotonic() >= self._kill_at:
-            child.kill("--grace is over")
+            child.kill("the --grace period expired")
         elif reason := child.hangs():
             child.kill(reason)
 

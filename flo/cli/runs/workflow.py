@@ -68,11 +68,13 @@ def _read(path: str) -> tuple[bytes, Heading]:
 
 @workflow_group.command("create")
 @click.argument("path", metavar="[FILE]", required=False, type=click.Path(allow_dash=True))
-@click.option("--file", "-f", type=click.Path(allow_dash=True), help="The same as FILE.")
+@click.option(
+    "--file", "-f", type=click.Path(allow_dash=True), help="Alternative to the FILE argument."
+)
 @global_options
 @pass_settings
 def create(settings: Settings, path: str | None, file: str | None) -> None:
-    """Make the definition in FILE the newest of its workflow; - reads stdin.
+    """Deploy the definition in FILE as its workflow's newest version; - reads stdin.
 
     Runs keep the definition that they began with.
 
@@ -83,7 +85,7 @@ def create(settings: Settings, path: str | None, file: str | None) -> None:
     Example: flo workflow create order.yaml
     """
     if (path is None) == (file is None):
-        raise click.UsageError("give either FILE or --file: - reads stdin")
+        raise click.UsageError("pass either FILE or --file; use - as FILE to read stdin")
     source, (name, version, _) = _read(path or file or "")
 
     async def work(client: FloClient) -> int:
@@ -100,7 +102,7 @@ def create(settings: Settings, path: str | None, file: str | None) -> None:
 @global_options
 @pass_settings
 def sync(settings: Settings, paths: tuple[str, ...]) -> None:
-    """Create each definition unless the newest one has the same version.
+    """Deploy each definition whose version differs from the newest deployed one.
 
     A PATH is a file, or a directory with .yaml and .yml files.
 
@@ -125,7 +127,7 @@ def sync(settings: Settings, paths: tuple[str, ...]) -> None:
             if done.action == "unchanged":
                 known = await client.workflow.get_definition(done.name)
                 if known != source.decode(errors="replace"):
-                    advice = "differs from the deployed text: give it a new version"
+                    advice = "differs from the deployed definition: change its version"
                     echo(f"flo: {file} {advice}", err=True)
         return EXIT_OK
 

@@ -38,12 +38,13 @@ def load_checker() -> Callable[[bytes], list["Mistake"]]:
 @global_options
 @pass_settings
 def check(settings: Settings, files: tuple[str, ...]) -> None:
-    """Report all mistakes in workflow files, without a cluster.
+    """Report all errors in workflow files, without a cluster.
 
-    Each mistake is a line FILE:LINE:COLUMN: MESSAGE. The file - is standard input.
+    Each error is printed as FILE:LINE:COLUMN: MESSAGE. The file - is standard input.
     docs/reference/workflows.md describes the format.
 
-    The exit code is 0 without a mistake, 1 with one, and 2 if a file cannot be read.
+    The exit code is 0 if all files are valid, 1 if there are errors, and 2 if a file cannot be
+    read.
 
     \b
     JSON: {"file", "mistakes": [{"line", "column", "message"}]} on a line for each file

@@ -30,7 +30,9 @@ from flo.workflow_types import (
 _COLOURS = {**run_print.COLOURS, "pending": "yellow"}
 _VALUE_CHARACTERS = 200
 
-version_option = click.option("--version", "-v", help="This version in place of the newest.")
+version_option = click.option(
+    "--version", "-v", help="Use this workflow version instead of the newest."
+)
 limit_option = click.option(
     "--limit",
     "-l",
@@ -38,7 +40,7 @@ limit_option = click.option(
     show_default=True,
     type=click.IntRange(1, 1_000_000),
     metavar="N",
-    help="Maximum number to print.",
+    help="Maximum number of results to print.",
 )
 
 
@@ -53,21 +55,26 @@ class _StartOptions(TypedDict):
 
 def _json_of(argument: str | None, option: str | None, file: Path | None, name: str) -> bytes:
     if argument is not None and option is not None:
-        raise click.UsageError(f"give either {name} or --{name.lower()}")
+        raise click.UsageError(f"pass either {name} or --{name.lower()}")
     return input_of(option if argument is None else argument, file, raw=None, name=name)
 
 
 @click.command("start")
 @click.argument("name")
 @click.argument("value", metavar="[INPUT]", required=False)
-@click.option("--input", "given", metavar="JSON", help="The same as INPUT.")
+@click.option("--input", "given", metavar="JSON", help="Alternative to the INPUT argument.")
 @file_option
 @version_option
 @idempotency_option(
     "--idempotency-key", "-k", text="Idempotency key: a second start returns the existing run."
 )
-@click.option("--run-id", "-r", metavar="NAME", help="A name for the run, in place of an id.")
-@click.option("--wait", is_flag=True, help="Wait for the end, and print the output.")
+@click.option(
+    "--run-id",
+    "-r",
+    metavar="NAME",
+    help="A name for the run, which commands accept instead of its id.",
+)
+@click.option("--wait", is_flag=True, help="Wait until the run ends, and print its output.")
 @global_options
 @pass_settings
 def start(
@@ -101,7 +108,7 @@ def start(
 
 @click.command("status")
 @run_argument
-@click.option("--wait", is_flag=True, help="Wait for the end first.")
+@click.option("--wait", is_flag=True, help="Wait until the run ends before showing it.")
 @global_options
 @pass_settings
 def status(settings: Settings, run_id: str, *, wait: bool) -> None:
@@ -152,8 +159,8 @@ def _print_run(run: dict[str, Any]) -> None:
 @click.command("signal")
 @run_argument
 @click.argument("words", metavar="[TYPE] [PAYLOAD]", nargs=-1)
-@click.option("--type", "-t", "kind", metavar="TYPE", help="The same as TYPE.")
-@click.option("--payload", "-p", metavar="JSON", help="The same as PAYLOAD.")
+@click.option("--type", "-t", "kind", metavar="TYPE", help="Alternative to the TYPE argument.")
+@click.option("--payload", "-p", metavar="JSON", help="Alternative to the PAYLOAD argument.")
 @file_option
 @global_options
 @pass_settings
@@ -178,7 +185,7 @@ def signal(
     """
     given = words if kind is None else (kind, *words)
     if len(given) not in (1, 2):
-        raise click.UsageError("give the signal's TYPE, and at most one PAYLOAD")
+        raise click.UsageError("pass the signal's TYPE, and at most one PAYLOAD")
     data = _json_of(given[1] if given[1:] else None, payload, file, "PAYLOAD")
 
     async def work(client: FloClient) -> int:
@@ -196,7 +203,7 @@ def signal(
 @global_options
 @pass_settings
 def cancel(settings: Settings, run_id: str, reason: str | None) -> None:
-    """Cancel a run and what it waits for; exit code 1 when it has ended otherwise.
+    """Cancel a run and what it waits for; exit code 1 when it has already ended in another state.
 
     \b
     JSON: {"run_id", "status"}
@@ -255,12 +262,15 @@ def history(settings: Settings, run_id: str, limit: int) -> None:
 
 @click.command("list-runs")
 @click.argument("name", required=False)
-@click.option("--workflow", "-w", metavar="NAME", help="The same as NAME.")
+@click.option("--workflow", "-w", metavar="NAME", help="Alternative to the NAME argument.")
 @click.option(
     "--status", "-s", "wanted", type=click.Choice(STATUSES), help="Only runs with this status."
 )
 @click.option(
-    "--search", "-q", metavar="TEXT", help="Text in id, workflow, step, input or search attributes."
+    "--search",
+    "-q",
+    metavar="TEXT",
+    help="Only runs with this text in their id, workflow, step, input or search attributes.",
 )
 @limit_option
 @global_options
@@ -283,7 +293,7 @@ def list_runs(
     Example: flo workflow list-runs order --status waiting --search ada
     """
     if name is not None and workflow is not None:
-        raise click.UsageError("give either NAME or --workflow")
+        raise click.UsageError("pass either NAME or --workflow")
     options = WorkflowListRunsOptions(None, name or workflow, wanted, None, limit + 1, search)
 
     async def work(client: FloClient) -> int:

@@ -75,7 +75,7 @@ class _AppendOptions(TypedDict):
     metavar="NAME=VALUE",
     multiple=True,
     callback=given.headers,
-    help="Header of each record; may be given several times.",
+    help="Header to add to each record; may be repeated.",
 )
 @partition_option
 @click.option(
@@ -145,7 +145,7 @@ class _ReadOptions(TypedDict):
 def read(settings: Settings, stream: str, **options: Unpack[_ReadOptions]) -> None:
     """Print the records of STREAM, oldest first; exit code 1 when there are none.
 
-    Prints a line for each: id, tab, payload. An ID may be a time alone, in unix milliseconds.
+    Prints one line per result: id, tab, payload. An ID may be a time alone, in unix milliseconds.
     --follow reconnects by itself when a node is lost.
 
     \b

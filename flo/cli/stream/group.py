@@ -103,7 +103,8 @@ for _command in (
     type=click.Choice(list(_MODES)),
     default="shared",
     show_default=True,
-    help="shared: any consumer; exclusive: one for all records; key-shared: one for each key.",
+    help="shared: any consumer gets any record; exclusive: one consumer gets all records; "
+    "key-shared: records with the same key go to the same consumer.",
 )
 @click.option(
     "--start",
@@ -160,8 +161,8 @@ def create(
 @global_options
 @pass_settings
 def configure(settings: Settings, stream: str, group: str, **options: Unpack[_Settings]) -> None:
-    """Change the settings of GROUP. Settings that are not given stay, but --retry and
-    --retry-max are set together.
+    """Change the settings of GROUP. Omitted settings are unchanged, but --retry and --retry-max are
+    set together.
 
     Exit code 1 when there is no such stream or group.
 
@@ -173,7 +174,9 @@ def configure(settings: Settings, stream: str, group: str, **options: Unpack[_Se
     Example: flo stream group configure events billing --max-deliver 3
     """
     if set(options.values()) == {None}:
-        raise click.UsageError("give --ack-timeout, --max-deliver, --max-standbys or --retry")
+        raise click.UsageError(
+            "pass at least one of --ack-timeout, --max-deliver, --max-standbys or --retry"
+        )
     how = StreamGroupConfigureOptions(
         ack_timeout_ms=options["ack_timeout"],
         max_deliver=options["max_deliver"],

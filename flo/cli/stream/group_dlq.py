@@ -35,7 +35,7 @@ def dlq_group() -> None:
     show_default=True,
     type=click.IntRange(1, READ_LIMIT_MAX),
     metavar="N",
-    help="Maximum number to print.",
+    help="Maximum number of results to print.",
 )
 @global_options
 @pass_settings
@@ -44,7 +44,7 @@ def list_letters(
 ) -> None:
     """List the dead letters of GROUP that are still in STREAM; exit code 1 when there are none.
 
-    Prints a line for each: id, tab, payload.
+    Prints one line per result: id, tab, payload.
 
     \b
     JSON: {"stream", "group", "records": [{"id", "payload", "headers", "partition"}], "next"};
@@ -66,8 +66,10 @@ def list_letters(
 @dlq_group.command("requeue")
 @names("stream", "group")
 @click.argument("ids", nargs=-1, metavar="[ID...]", callback=given.stream_ids)
-@click.option("--all", "everything", is_flag=True, help="All dead letters of the group.")
-@duration_option("--delay", "Deliver them after this time.", least=0, default=0)
+@click.option("--all", "everything", is_flag=True, help="Requeue all dead letters of the group.")
+@duration_option(
+    "--delay", "Delay before the requeued dead letters are delivered.", least=0, default=0
+)
 @global_options
 @pass_settings
 def requeue(
@@ -91,7 +93,7 @@ def requeue(
     Example: flo stream group dlq requeue events billing --all --delay 60000
     """
     if everything == bool(ids):
-        raise click.UsageError("give either IDs or --all")
+        raise click.UsageError("pass either IDs or --all")
 
     async def work(client: FloClient) -> int:
         wanted = None if everything else ids
@@ -109,7 +111,7 @@ def requeue(
 @global_options
 @pass_settings
 def purge(settings: Settings, stream: str, group: str) -> None:
-    """Forget all dead letters of GROUP. The records stay in STREAM and STREAM.dlq.
+    """Clear the dead letters of GROUP. The records stay in STREAM and STREAM.dlq.
 
     \b
     JSON: {"stream", "group", "removed"}

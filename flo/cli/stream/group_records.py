@@ -60,7 +60,7 @@ def read(
 ) -> None:
     """Read records for CONSUMER; exit code 1 when there are none.
 
-    Prints a line for each: id, tab, payload. Records to be delivered again come first, then new
+    Prints one line per result: id, tab, payload. Records to be delivered again come first, then new
     ones. Acknowledge each record when it is processed; otherwise it is delivered again.
 
     \b
@@ -106,7 +106,7 @@ def ack(settings: Settings, stream: str, group: str, ids: list[StreamID]) -> Non
 @click.command("nack")
 @names("stream", "group")
 @_ids
-@duration_option("--delay", "Deliver them again after this time.", least=0, default=0)
+@duration_option("--delay", "Delay before redelivery.", least=0, default=0)
 @global_options
 @pass_settings
 def nack(settings: Settings, stream: str, group: str, ids: list[StreamID], *, delay: int) -> None:
@@ -130,7 +130,7 @@ def nack(settings: Settings, stream: str, group: str, ids: list[StreamID], *, de
 @click.command("touch")
 @names("stream", "group")
 @_ids
-@duration_option("--extend", "Time from now. [ack timeout of the group]")
+@duration_option("--extend", "New ack timeout, counted from now. [the group's ack timeout]")
 @global_options
 @pass_settings
 def touch(
@@ -192,11 +192,12 @@ def pending(settings: Settings, stream: str, group: str, *, consumer: str) -> No
 @names("stream", "group", "consumer")
 @duration_option(
     "--min-idle",
-    "Also take records that others got this long ago; 0: only the consumer's own.",
+    "Also claim records that were delivered to other consumers at least this long ago; 0: only "
+    "this consumer's records.",
     least=0,
     default=0,
 )
-@click.option("--start", metavar="ID", callback=given.first_id, help="First record to take.")
+@click.option("--start", metavar="ID", callback=given.first_id, help="First record to claim.")
 @_count
 @global_options
 @pass_settings

@@ -19,8 +19,9 @@ def groups(settings: Settings, stream: str) -> None:
     """List the consumer groups of STREAM.
 
     LAG is the number of records after the last delivered one, DEAD the number of dead letters. A
-    group with dashes belonged to a deleted stream of this name, and only its settings are left: see
-    flo stream group delete. Exit code 1 when there is no such stream, and nothing is left of one.
+    group whose columns show dashes belonged to a deleted stream of this name, and only its settings
+    are left: see flo stream group delete. Exit code 1 when there is no such stream, and no leftover
+    group.
 
     \b
     JSON: {"stream", "groups": [{"group", "mode", "consumers", "pending", "lag", "dead", "kept"}]};

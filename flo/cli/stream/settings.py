@@ -98,7 +98,7 @@ def create(settings: Settings, stream: str, partitions: int, **bounds: Unpack[_B
 @global_options
 @pass_settings
 def alter(settings: Settings, stream: str, **bounds: Unpack[_Bounds]) -> None:
-    """Change the limits of STREAM. 0 removes a limit; limits that are not given stay.
+    """Change the limits of STREAM. 0 removes a limit; omitted limits are unchanged.
 
     Exit code 1 when there is no such stream.
 
@@ -109,7 +109,7 @@ def alter(settings: Settings, stream: str, **bounds: Unpack[_Bounds]) -> None:
     Example: flo stream alter events --retention 168
     """
     if (bounds["retention"], bounds["maxlen"], bounds["maxbytes"]) == (None, None, None):
-        raise click.UsageError("give --retention, --maxlen or --maxbytes")
+        raise click.UsageError("pass at least one of --retention, --maxlen or --maxbytes")
     options = StreamAlterOptions(
         max_len=bounds["maxlen"],
         max_age_seconds=_age(bounds["retention"]),
@@ -225,11 +225,11 @@ class _TrimOptions(TypedDict):
     "--before",
     metavar="ID",
     callback=given.last_id,
-    help="Remove records up to this one, included.",
+    help="Remove records up to and including this id.",
 )
 @duration_option("--maxage", "Remove records older than S seconds.", metavar="S", most=TTL_MS_MAX)
 @number_option("--maxbytes", "N", "Keep the newest N bytes of payload.")
-@click.option("--dry-run", is_flag=True, help="Count the records, remove nothing.")
+@click.option("--dry-run", is_flag=True, help="Count the records without removing them.")
 @global_options
 @pass_settings
 def trim(settings: Settings, stream: str, **options: Unpack[_TrimOptions]) -> None:
@@ -244,7 +244,7 @@ def trim(settings: Settings, stream: str, **options: Unpack[_TrimOptions]) -> No
     dry_run = options["dry_run"]
     bounds = (options["before"], options["maxlen"], options["maxage"], options["maxbytes"])
     if bounds == (None, None, None, None):
-        raise click.UsageError("give --maxlen, --before, --maxage or --maxbytes")
+        raise click.UsageError("pass at least one of --maxlen, --before, --maxage or --maxbytes")
     what = StreamTrimOptions(
         before=options["before"],
         max_len=options["maxlen"],

@@ -43,7 +43,9 @@ class _Origin(NamedTuple):
 
 @click.command("export")
 @click.argument("file", type=click.Path(path_type=Path), default=STDOUT)
-@click.option("--prefix", default="", metavar="TEXT", help="Only names that begin with this text.")
+@click.option(
+    "--prefix", default="", metavar="TEXT", help="Only objects whose names begin with this prefix."
+)
 @click.option("--resume", is_flag=True, help="Continue an interrupted export.")
 @click.option("--force", is_flag=True, help="Replace the file if it exists.")
 @click.option(
@@ -65,8 +67,8 @@ def export_command(
     """Write all keys, queues, streams, functions and runs to FILE or stdout, as JSON lines.
 
     Exports all namespaces, unless --namespace names one. The cluster may be in use; data that is
-    written meanwhile may or may not be included. With --from it needs no cluster, and shows one
-    moment; the backup is unpacked in TMPDIR.
+    written meanwhile may or may not be included. With --from it needs no cluster, and exports one
+    restore point of a backup, which is unpacked in TMPDIR.
 
     \b
     JSON: {"file", "objects", "bytes"}, if FILE is given
@@ -77,9 +79,11 @@ def export_command(
     scope = Scope(settings.namespace if settings.has_namespace else None, prefix)
     to_stdout = str(file) == STDOUT
     if resume and (force or to_stdout):
-        raise click.UsageError("--resume needs a file, and no --force")
+        raise click.UsageError("--resume needs a file, and cannot be combined with --force")
     if at is not None and backup is None:
-        raise click.UsageError("--at chooses a restore point: name the backup with --from")
+        raise click.UsageError(
+            "--at selects a restore point, so it needs a backup: pass its directory with --from"
+        )
     if not (resume or to_stdout):
         export_file.check_new(file, force=force)
     job = _Job(settings, file, scope, resume=resume, force=force)
@@ -182,11 +186,13 @@ class _Job:
                 f"{file} is an export of cluster {begun.cluster_id}, this one is {cluster_id}"
             )
         if begun.cut_ms is None and cut_ms is not None:
-            raise click.UsageError(f"{file} is an export of a running cluster: leave out --from")
+            raise click.UsageError(
+                f"{file} is an export of a running cluster: omit --from to resume it"
+            )
         if begun.cut_ms is not None and begun.cut_ms != cut_ms:
             raise click.UsageError(
-                f"{file} is an export of the restore point of {moment(begun.cut_ms)}: name a"
-                " backup that has it with --from, and no --at"
+                f"{file} is an export of the restore point of {moment(begun.cut_ms)}: to resume "
+                "it, pass --from with a backup that has this restore point, and omit --at"
             )
 
 

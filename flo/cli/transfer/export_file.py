@@ -28,13 +28,13 @@ class Begun(NamedTuple):
 def check_new(path: Path, *, force: bool) -> None:
     """Refuses an unusable path before the export starts. Raises UsageError."""
     if path.is_dir():
-        raise click.UsageError(f"{path} is a directory: name a file in it")
+        raise click.UsageError(f"{path} is a directory: pass a file path")
     if path.exists() and not force:
         raise click.UsageError(
             f"{path} exists: --resume continues an interrupted export, --force replaces it"
         )
     if not path.parent.is_dir():
-        raise click.UsageError(f"there is no directory {path.parent}: make it first")
+        raise click.UsageError(f"there is no directory {path.parent}: create it first")
 
 
 def create(path: Path, *, force: bool) -> BinaryIO:
@@ -53,7 +53,9 @@ def reopen(path: Path) -> tuple[BinaryIO, Begun | None]:
     try:
         file = path.open("r+b")
     except FileNotFoundError as error:
-        raise click.UsageError(f"there is no {path} to resume: leave out --resume") from error
+        raise click.UsageError(
+            f"cannot resume {path}, which does not exist: omit --resume"
+        ) from error
     except OSError as error:
         raise click.UsageError(f"cannot resume {path}: {error.strerror}") from error
     try:
@@ -72,7 +74,7 @@ def _read(file: BinaryIO) -> tuple[Begun | None, int]:
     if not first.endswith(b"\n"):
         start = f'{{"type": "{HEADER}"'.encode()
         if first[: len(start)] != start[: len(first)]:
-            raise Malformed("it is no export")
+            raise Malformed("the file is not a Flo export")
         return None, 0
     try:
         header = check_header(first)
@@ -91,7 +93,7 @@ def _read(file: BinaryIO) -> tuple[Begun | None, int]:
     try:
         after = parse_line(last)
     except Malformed as error:
-        raise Malformed(f"line {count + 1}: {error}. Truncate the file before it") from error
+        raise Malformed(f"line {count + 1}: {error}. Truncate the file before that line") from error
     if after.get("type") == END:
         return Begun(cluster_id, scope, count - 1, None, True, cut_ms), end
     return Begun(cluster_id, scope, count, after, False, cut_ms), end

@@ -33,7 +33,7 @@ class Scope(NamedTuple):
 
     def __str__(self) -> str:
         of = "all namespaces" if self.namespace is None else f"namespace {self.namespace!r}"
-        return of + (f", names with {self.prefix!r}" if self.prefix else "")
+        return of + (f", names with prefix {self.prefix!r}" if self.prefix else "")
 
 
 def _bytes_of(argument: str) -> bytes:
@@ -72,12 +72,12 @@ def parse_line(line: bytes) -> Document:
         document: object = json.loads(line.decode())
     except UnicodeDecodeError as error:
         raise Malformed(
-            f"it is not UTF-8 (byte {error.start + 1}): save the file as UTF-8"
+            f"the line is not UTF-8 (byte {error.start + 1}): save the file as UTF-8"
         ) from error
     except (ValueError, RecursionError) as error:
-        raise Malformed(f"it is not JSON: {error}") from error
+        raise Malformed(f"the line is not JSON: {error}") from error
     if not isinstance(document, dict):
-        raise Malformed("it is not a JSON object")
+        raise Malformed("the line is not a JSON object")
     return cast(Document, document)
 
 
@@ -86,12 +86,14 @@ def check_header(line: bytes) -> Document:
     try:
         document = parse_line(line)
     except Malformed as error:
-        raise Malformed(f"it is not the header of an export: {error}") from error
+        raise Malformed(f"expected the header of an export, but {error}") from error
     if document.get("type") != HEADER:
-        raise Malformed("it is not the header of an export")
+        raise Malformed("expected the header of an export")
     given = document.get("format")
     if given != FORMAT:
         newer = isinstance(given, int) and given > FORMAT
         advice = f": use Flo {document.get('release')} or newer" if newer else ""
-        raise Malformed(f"the file has format {given!r}, this program knows {FORMAT}{advice}")
+        raise Malformed(
+            f"the file has format {given!r}, but this release reads format {FORMAT}{advice}"
+        )
     return document

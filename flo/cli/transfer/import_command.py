@@ -34,7 +34,9 @@ _GOES_ON = "flo: the import is incomplete: the same command resumes it"
 @click.command("import")
 @click.argument("file", type=click.Path(path_type=Path), default=STDIN)
 @click.argument("url", nargs=-1, metavar="[URL]")
-@click.option("--prefix", default="", metavar="TEXT", help="Only names that begin with this text.")
+@click.option(
+    "--prefix", default="", metavar="TEXT", help="Only objects whose names begin with this prefix."
+)
 @click.option(
     "--overwrite", "--replace", is_flag=True, help="Replace existing objects, except runs."
 )
@@ -48,7 +50,9 @@ _GOES_ON = "flo: the import is incomplete: the same command resumes it"
     help="From Redis: only this database; may be repeated.",
 )
 @click.option("--match", metavar="PATTERN", help="From Redis: only keys that match, as in SCAN.")
-@click.option("--into", metavar="N|NAME", help="From Redis: another database or namespace in Flo.")
+@click.option(
+    "--into", metavar="N|NAME", help="From Redis: the target database number or namespace in Flo."
+)
 @global_options
 @pass_settings
 def import_command(
@@ -64,15 +68,15 @@ def import_command(
     match: str | None,
     into: str | None,
 ) -> None:
-    """Import a file of flo export, or stdin, or a backup, or the keys of a Redis server.
+    """Import an export (from a file or stdin), a backup, or the keys of a Redis server.
 
-    A file may be compressed with gzip. If FILE is a directory of flo backup, it is unpacked in
-    TMPDIR. All namespaces are imported, unless --namespace names one. `flo import redis URL` copies
-    the keys of all types, and compares them at the end. The URL is redis://USER:PASSWORD@HOST:PORT,
-    or rediss:// for TLS; the password may be in REDISCLI_AUTH instead. It first warns of
-    commands and settings that the source uses and the cluster lacks.
+    A file may be compressed with gzip. If FILE is a backup directory, it is unpacked in TMPDIR. All
+    namespaces are imported, unless --namespace names one. `flo import redis URL` copies the keys of
+    all types, and compares them at the end. The URL is redis://USER:PASSWORD@HOST:PORT, or
+    rediss:// for TLS; the password may be in REDISCLI_AUTH instead. It first warns of commands and
+    settings that the source uses and the cluster lacks.
 
-    Existing objects stay as they are, and make the exit code 1. After an interruption, repeat the
+    Existing objects are not changed, and cause exit code 1. After an interruption, repeat the
     command: nothing is imported twice.
 
     \b
@@ -85,14 +89,20 @@ def import_command(
     """
     is_backup = not url and str(file) != STDIN and os.path.isdir(file)
     if at is not None and not is_backup:
-        raise click.UsageError("--at chooses a restore point: name the backup's directory")
+        raise click.UsageError(
+            "--at selects a restore point, so it needs a backup: pass the backup's directory"
+        )
     if str(file) == "redis" and len(url) == 1:
         if partial or "client.namespace" in settings.flags:
-            raise click.UsageError("--partial and --namespace are for files: see --db and --into")
+            raise click.UsageError(
+                "--partial and --namespace do not apply to a Redis import: see --db and --into"
+            )
         if "" in (match, into) or (prefix and match):
-            raise click.UsageError("give --match and --into a value, and no --prefix with --match")
+            raise click.UsageError(
+                "--match and --into must not be empty, and --match cannot be combined with --prefix"
+            )
         if into and not into.isprintable():
-            raise click.UsageError("--into takes a number or the name of a namespace")
+            raise click.UsageError("--into takes a database number or the name of a namespace")
         # Other commands start faster without redis-py.
         from flo.cli.import_redis.command import Selection, import_redis
 
@@ -100,14 +110,19 @@ def import_command(
         raise SystemExit(import_redis(settings, url[0], Selection(db, pattern, into, overwrite)))
     # The arguments are not quoted: one of them may hold a password.
     if url or (re.match("redis$|(rediss?|unix):/", str(file)) and not os.path.exists(file)):
-        raise click.UsageError("give one existing file, or: flo import redis redis://HOST:PORT")
+        raise click.UsageError(
+            "pass one existing file, or import from Redis with: flo import redis redis://HOST:PORT"
+        )
     if db or match is not None or into is not None:
-        raise click.UsageError("--db, --match and --into are for `flo import redis URL`")
+        raise click.UsageError("--db, --match and --into apply only to `flo import redis URL`")
     scope = Scope(settings.namespace if settings.has_namespace else None, prefix)
     if not is_backup:
         _import_file(settings, file, scope, overwrite=overwrite, partial=partial)
     elif partial:
-        raise click.UsageError("--partial is for files: a damaged backup needs an earlier --at")
+        raise click.UsageError(
+            "--partial applies only to export files: for a damaged backup, select an earlier "
+            "restore point with --at"
+        )
     else:
         _import_backup(settings, file, scope, at, overwrite=overwrite)
 
@@ -196,7 +211,9 @@ def _print_malformed(settings: Settings, file: Path, error: Exception, line: int
     """Prints the error, and how much of the file may be in the cluster."""
     message, before = f"{file}, line {line}: {error}", ""
     if line > 2:
-        before = ". Lines before it may be imported: correct it, and import the file again"
+        before = (
+            ". Earlier lines may have been imported: correct this line, and import the file again"
+        )
     if settings.output_format == "json":
         output.print_error_fields("MALFORMED_FILE", f"{message}{before}")
     else:
@@ -208,8 +225,8 @@ def _print_result(settings: Settings, file: Path, result: ImportResult) -> int:
         echo(f"flo: {problem}", err=True)
     if result.existing:
         echo(
-            f"flo: {result.existing:,} existed and stayed as they are, {result.left:,} objects that"
-            " belong to them are left out: --overwrite replaces them",
+            f"flo: {result.existing:,} objects already existed and were not changed, and "
+            f"{result.left:,} objects that belong to them were skipped: --overwrite replaces them",
             err=True,
         )
     if result.refused:

@@ -40,11 +40,14 @@ class ImportFile:
             if document.get("type") == END:
                 if document.get("objects") != count and not self._partial:
                     raise Malformed(
-                        f"there were {document.get('objects')} objects, and {count} are in the"
-                        " file: --partial takes it as it is"
+                        f"the end marker counts {document.get('objects')} objects, but "
+                        f"the file has {count}: pass --partial to import it anyway"
                     )
                 if self._read():
-                    raise Malformed("it stands behind the end: import one file after the other")
+                    raise Malformed(
+                        "unexpected data after the end of the export: import concatenated files "
+                        "separately"
+                    )
                 return
             count += 1
             yield document
@@ -69,14 +72,14 @@ class ImportFile:
             except (EOFError, gzip.BadGzipFile, zlib.error) as error:
                 raise Malformed(f"the compressed file is truncated or damaged: {error}") from error
             if len(line) > LINE_BYTES_MAX:
-                raise Malformed(f"it is longer than {LINE_BYTES_MAX} bytes")
+                raise Malformed(f"the line is longer than {LINE_BYTES_MAX} bytes")
             if not line or not line.isspace():
                 return line
 
 
 CUT = (
-    "the file ends without its last line, so it is truncated: `flo export --resume` completes"
-    " it, --partial takes what is there"
+    "the file has no end marker, so it is truncated: complete it with `flo export --resume`, or "
+    "import it as it is with --partial"
 )
 
 

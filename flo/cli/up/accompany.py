@@ -82,8 +82,8 @@ class Company:
                 return
             if time.monotonic() > deadline_s:
                 raise UpError(
-                    f"not every partition had a leader in {LEADERS_TIMEOUT_S:g} s: see"
-                    f" {self._children[0].log} and the others"
+                    f"not every partition had a leader in {LEADERS_TIMEOUT_S:g} s: see "
+                    f"{self._children[0].log} and the other nodes' logs"
                 )
             what = listed("partition", missing) if missing else "the partitions"
             self._draw(f"starting: waiting for the leaders of {what}")
@@ -111,8 +111,10 @@ class Company:
             return
         self._screen.say(child.obituary())
         if all(each.ended for each in self._children):
-            raise UpError("all nodes have ended")
-        self._screen.say("  The others keep running. To start it again, in another terminal:")
+            raise UpError("all nodes have exited")
+        self._screen.say(
+            "  The other nodes keep running. To restart this node, run in another terminal:"
+        )
         self._screen.say(f"  {child.command}")
 
     async def _look(self, client: FloClient) -> None:
@@ -148,7 +150,10 @@ class Company:
         say(f"console: http://{self._children[0].address}/")
         say(f"Ironflow's SDKs: {_ironflow_urls(self._children)}")
         if self._secret is not None:
-            say(f"full access, once there are keys: --secret-file {shlex.quote(str(self._secret))}")
+            say(
+                "for full access once API keys are required: --secret-file "
+                f"{shlex.quote(str(self._secret))}"
+            )
         say("Ctrl-C stops all nodes and keeps the data.")
 
 

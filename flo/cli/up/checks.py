@@ -33,16 +33,16 @@ def own(data_dir: Path) -> Generator[None]:
         descriptor = os.open(data_dir / _LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
         raise UpError(
-            f"cannot write to the data directory {data_dir}: {error.strerror}. Give another"
-            " --data-dir"
+            f"cannot write to the data directory {data_dir}: {error.strerror}. Pass another "
+            "--data-dir"
         ) from error
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield
     except BlockingIOError as error:
         raise UpError(
-            f"another `flo up` runs on {data_dir}: stop it first, or give another --data-dir and"
-            " --base-port"
+            f"another `flo up` runs on {data_dir}: stop it first, or pass another --data-dir and "
+            "--base-port"
         ) from error
     finally:
         os.close(descriptor)
@@ -67,8 +67,8 @@ def size_of(data_dir: Path, nodes: int | None, partitions: int | None) -> Size:
 def _same(option: str, found: int, given: int | None, data_dir: Path) -> None:
     if given not in (None, found):
         raise UpError(
-            f"{data_dir} holds a cluster with {option} {found}, this start gives {option} {given}:"
-            " leave the option out, or give another --data-dir for a new cluster"
+            f"{data_dir} holds a cluster with {option} {found}, but you passed {option} {given}: "
+            "omit the option, or pass another --data-dir for a new cluster"
         )
 
 
@@ -91,7 +91,10 @@ def check_plain() -> None:
             " start them with `flo node`"
         )
     if os.environ.get("FLO_JOIN"):
-        raise UpError("`flo up` founds a cluster of its own: unset FLO_JOIN, or use `flo node`")
+        raise UpError(
+            "`flo up` creates its own cluster and cannot join one: unset FLO_JOIN, or use `flo "
+            "node`"
+        )
 
 
 def check_ports(base_port: int, nodes: int) -> None:

@@ -91,7 +91,7 @@ class Child(NodeProcess):
             log.seek(max(0, log.seek(0, os.SEEK_END) - _LOG_END_BYTES))
             lines = log.read().decode(errors="replace").splitlines()
         if not lines:
-            return "it said nothing"
+            return "the node logged no message"
         with suppress(ValueError, LookupError, TypeError):  # Unless the log is JSON.
             return str(json.loads(lines[-1])["message"]).splitlines()[-1]
         return _PREFIX.sub("", lines[-1].lstrip(), count=1)

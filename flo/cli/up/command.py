@@ -33,14 +33,15 @@ _LOG_LEVEL = next(row for row in settings_of(["node"]) if row.name == "log_level
     "--nodes",
     type=click.IntRange(1, NODES_MAX),
     metavar="N",
-    help="Number of nodes, fixed with the first start. [default: 3, or as the data has it]",
+    help="Number of nodes; cannot change after the first start. [default: 3, or that of the "
+    "existing cluster]",
 )
 @click.option(
     "--data-dir",
     type=click.Path(file_okay=False, path_type=Path),
     default=Path(".flo"),
     show_default=True,
-    help="Data directory of the nodes; a later start continues with its data.",
+    help="Data directory of the nodes; existing data is reused.",
 )
 @click.option(
     "--base-port",
@@ -48,13 +49,15 @@ _LOG_LEVEL = next(row for row in settings_of(["node"]) if row.name == "log_level
     show_default=True,
     type=click.IntRange(BASE_PORT_MIN, 65_535 - PEER_PORT_DISTANCE - NODES_MAX),
     metavar="PORT",
-    help="Client port of the first node; others follow. Ironflow's API is 123 higher, peers 500.",
+    help="Client port of the first node; the other nodes use the next ports. A node's "
+    "Ironflow port is its client port + 123, and its peer port is + 500.",
 )
 @click.option(
     "--partitions",
     type=click.IntRange(1, PARTITIONS_MAX),
     metavar="N",
-    help="Number of partitions, fixed with the first start. [default: 8, or as the data has it]",
+    help="Number of partitions; cannot change after the first start. [default: 8, or that of "
+    "the existing cluster]",
 )
 @click.option("--plain", is_flag=True, help="Print lines instead of a live table.")
 @option_of(_LOG_LEVEL)
@@ -99,7 +102,7 @@ async def _up(
 ) -> None:
     """Runs until a signal arrives. Raises UpError if the cluster does not work."""
     this = asyncio.current_task()
-    assert this is not None, "a coroutine runs in a task"
+    assert this is not None, "this coroutine must run in an asyncio task"
     stopping = False
 
     def stop() -> None:

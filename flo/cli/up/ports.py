@@ -23,8 +23,8 @@ def taken_port(base_port: int, nodes: int) -> str | None:
         for wanted, use in ((port, "clients"), (port + PEER_PORT_DISTANCE, "other nodes")):
             if not is_free(wanted):
                 return (
-                    f"port {wanted} is taken (node {node_id} wants it for {use}): stop what"
-                    " uses it, or give another --base-port"
+                    f"port {wanted} is taken (node {node_id} needs it to listen for {use}): stop "
+                    "the process that uses it, or pass another --base-port"
                 )
     return None
 

@@ -91,12 +91,12 @@ def test_nothing_is_overwritten_without_being_asked(live: Live, tmp_path: Path) 
 @pytest.mark.parametrize(
     ("content", "prefix", "message"),
     [
-        (b"mine", "", "it is no export"),
-        (b"mine\n", "", "line 1: it is not the header of an export: it is not JSON"),
+        (b"mine", "", "the file is not a Flo export"),
+        (b"mine\n", "", "line 1: expected the header of an export, but the line is not JSON"),
         (b'{"type": "flo-export", "format": 2, "release": "7.0"}\n', "", "use Flo 7.0 or newer"),
         (b'{"type": "flo-export", "format": 1, "cluster_id": "x"}\n', "", "of cluster x, this one"),
         (b'{"type": "flo-export", "format": 1}\n', "a", "of all namespaces, not of"),
-        (b'{"type": "flo-export", "format": 1}\n\xff\n', "", "line 2: it is not UTF-8"),
+        (b'{"type": "flo-export", "format": 1}\n\xff\n', "", "line 2: the line is not UTF-8"),
     ],
 )
 def test_a_file_that_is_something_else_stays_as_it_is(
@@ -113,8 +113,8 @@ def test_a_file_that_is_something_else_stays_as_it_is(
 def test_where_nothing_can_be_written(live: Live, tmp_path: Path) -> None:
     for arguments, message in (
         ((str(tmp_path),), "is a directory"),
-        ((str(tmp_path / "no" / "file"),), "make it first"),
-        ((str(tmp_path / "new"), "--resume"), "leave out --resume"),
+        ((str(tmp_path / "no" / "file"),), "create it first"),
+        ((str(tmp_path / "new"), "--resume"), "omit --resume"),
         (("--resume",), "--resume needs a file"),
     ):
         refused = live("export", *arguments)

@@ -52,7 +52,7 @@ def test_everything_comes_back_once(live: Live, written: Written) -> None:
     brought = live("import", str(written.path))
     assert (brought.exit_code, brought.stdout) == (1, "imported 3 objects\n")
     assert "queue 'mail' in namespace" in brought.stderr
-    assert "1 existed and stayed as they are, 1 objects that belong to them" in brought.stderr
+    assert "1 objects already existed and were not changed, and 1 objects that" in brought.stderr
     assert live.text("kv", "get", "greeting") == "hello"
     assert live.json("import", str(written.path), "--overwrite") == {
         "file": str(written.path),
@@ -93,22 +93,24 @@ def test_what_is_wrong_is_told_with_its_line(written: Written) -> None:
     lines = good.splitlines(keepends=True)
     cases = {
         good.decode().encode("utf-16"): "line 1: the file is UTF-16: save it as UTF-8",
-        b"".join(lines[1:]): "line 1: it is not the header of an export",
-        good.replace(b'"v"', '"ü"'.encode("latin-1")): "line 2: it is not UTF-8",
-        good.replace(b'"v"}', b'"v"', 1): "line 2: it is not JSON",
+        b"".join(lines[1:]): "line 1: expected the header of an export",
+        good.replace(b'"v"', '"ü"'.encode("latin-1")): "line 2: the line is not UTF-8",
+        good.replace(b'"v"}', b'"v"', 1): "line 2: the line is not JSON",
         written.data(one, {**two, "ttl": 5}): "line 3: 'ttl' is no field of a key",
         written.data(one, {**two, "type": "kee"}): "line 3: 'type' is 'kee': one of",
         written.data(one, {**two, "version": -1}): "line 3: 'version' is -1: an integer from 0 to",
         written.data(one, {**two, "key": ""}): "line 3: 'key' is empty",
         written.data(one, {**two, "value": 5}): "line 3: 'value' must be a string",
-        lines[0] + lines[1] + lines[3]: "line 3: there were 2 objects, and 1 are in the file",
+        lines[0]
+        + lines[1]
+        + lines[3]: "line 3: the end marker counts 2 objects, but the file has 1",
         b"": "line 1: the file is empty",
-        good.replace(b"}\n", b"},\n"): "line 1: it is not the header of an export",
+        good.replace(b"}\n", b"},\n"): "line 1: expected the header of an export",
         written.data(one, {**two, "key": "a\x00b"}): "line 3: 'key' contains a NUL",
         written.data(one, {**two, "key": "k" * 4090}): "line 3: namespace and name have more than",
-        good + good: "line 5: it stands behind the end",
+        good + good: "line 5: unexpected data after the end",
         gzip.compress(good)[:-12]: "the compressed file is truncated or damaged",
-        written.data().replace(b'"format": 1', b'"format": 9'): "this program knows 1",
+        written.data().replace(b'"format": 1', b'"format": 9'): "this release reads format 1",
     }
     for data, message in cases.items():
         refused = written.bring(data)
@@ -121,22 +123,22 @@ def test_a_cut_file_is_noticed_before_anything_is_written(written: Written) -> N
     for size in (data.rindex(b"\n", 0, -1) + 1, data.rindex(b"\n", 0, -1) - 9):
         refused = written.bring(data[:size])
         assert refused.exit_code == 2
-        assert "`flo export --resume` completes it" in refused.stderr
+        assert "complete it with `flo export --resume`" in refused.stderr
         assert written.live("kv", "get", "a").exit_code == 1
     brought = written.bring(data[:size] + b"\n", "--partial")
-    assert "line 3: it is not JSON" in brought.stderr
+    assert "line 3: the line is not JSON" in brought.stderr
     cut = data[: data.index(b"\n", len(data) // 2) + 1]
     # What is compressed is only known to be cut at its end.
     refused = written.bring(gzip.compress(cut))
     assert refused.exit_code == 3
-    assert "line 3: the file ends without its last line" in refused.stderr
+    assert "line 3: the file has no end marker" in refused.stderr
     assert written.live("import", "-", "--partial", stdin=cut).exit_code == 0
 
 
 def test_a_line_that_is_too_long(written: Written, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(import_file, "LINE_BYTES_MAX", 300)
     refused = written.bring(written.data(written.key("a", "v" * 500)))
-    assert "line 2: it is longer than 300 bytes" in refused.stderr
+    assert "line 2: the line is longer than 300 bytes" in refused.stderr
 
 
 def test_an_import_that_stopped_at_a_line_goes_on(written: Written) -> None:
@@ -151,7 +153,7 @@ def test_an_import_that_stopped_at_a_line_goes_on(written: Written) -> None:
     good = written.data(*objects)
     refused = written.bring(good.replace(b'"seq": 3', b'"seq": "3"'))
     assert "line 5: 'seq' is '3'" in refused.stderr
-    assert "Lines before it may be imported" in refused.stderr
+    assert "Earlier lines may have been imported" in refused.stderr
     written.bring(good)
     assert written.live.text("queue", "peek", "q", "--count", "9") == "1\tm1\n2\tm2\n3\tm3\n"
 

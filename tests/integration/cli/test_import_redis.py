@@ -278,7 +278,7 @@ def test_what_flo_lacks_is_named_before_the_copy(move, monkeypatch):
 def test_the_remedy_for_keyspace_notifications_ends_their_warning(move):
     move.source.config_set("notify-keyspace-events", "E$x")
     [warning] = warnings_of(move, move.url)
-    assert warning.endswith("send it CONFIG SET notify-keyspace-events '$xE'")
+    assert warning.endswith("send Flo CONFIG SET notify-keyspace-events '$xE'")
     try:
         for flags, count in (("KA", 1), ("$xE", 0), ("KEA", 0)):
             move.target.config_set("notify-keyspace-events", flags)
@@ -381,13 +381,13 @@ def test_mistakes_are_named_without_the_password(move):
             (["redis", f"{move.url}/30", "--into", "1"], 3, "out of range"),
             (["redis", move.url, "-n", "shop"], 2, "--into"),
             (["redis", move.address], 2, "the URL must be"),
-            (["redis", move.url, "--host", move.url], 2, "--host names Flo"),
+            (["redis", move.url, "--host", move.url], 2, "--host must be the Flo address"),
             (["redis", f"rediss://{move.address}?ssl_keyfile={__file__}"], 2, "needs ssl_certfile"),
             (["redis", f"rediss://{move.address}?ssl_ca_certs=missing"], 2, "an existing file"),
             (["redis"], 2, "flo import redis redis://"),
             ([move.url], 2, "flo import redis redis://"),
             (["reddis", move.url], 2, "flo import redis redis://"),
-            (["-", "--db", "1"], 2, "are for `flo import redis URL`"),
+            (["-", "--db", "1"], 2, "apply only to `flo import redis URL`"),
         ]:
             ran = move.run(*arguments)
             assert (ran.exit_code, words in ran.stderr) == (code, True), ran.stderr

@@ -63,7 +63,10 @@ def test_parts_of_a_document(live: Live) -> None:
     }
     assert version(live.text("kv", "jdel", "user", "$.age")) > second
     nothing = live.error("kv", "jget", "user", "$.age")
-    assert (nothing["code"], nothing["message"]) == ("NOT_FOUND", "nothing at $.age of user")
+    assert (nothing["code"], nothing["message"]) == (
+        "NOT_FOUND",
+        "no value at JSON path $.age of key user",
+    )
     gone = live.json("kv", "jdel", "user")
     assert gone == {"key": "user", "path": "$", "version": None}
     assert live.error("kv", "jdel", "user")["code"] == "NOT_FOUND"

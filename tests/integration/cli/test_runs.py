@@ -92,7 +92,7 @@ def worker(live: Live, spawn: Spawn) -> Program:
 
 def test_a_worker_of_edition_1_recommends_edition_2(spawn: Spawn, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(SHOP.replace(", edition=2", ""))
-    spawn("worker", "shop:app").says("has edition 1; App(edition=2) selects")
+    spawn("worker", "shop:app").says("has edition 1; use App(edition=2) for")
 
 
 def patch_and_look_back(live: Live, run: str) -> None:
@@ -104,7 +104,7 @@ def patch_and_look_back(live: Live, run: str) -> None:
     for at, then in (ended[0], "3"), (edited[0], "4"), (str(last["at_ms"]), "4"):
         assert live.json("run", "history", run, "--at", at)["steps"][0]["output"] == then
     assert live.text("run", "history", run, "--at", ended[0]).startswith(f"at        {ended[0]}\n")
-    assert "is no time here" in live("run", "history", run, "--at", "soon").stderr
+    assert "is not a valid time" in live("run", "history", run, "--at", "soon").stderr
     assert "did not exist" in live.error("run", "history", run, "--at", "1d ago")["message"]
     assert "as VALUE" in live("run", "patch", run, "0").stderr
 

@@ -246,7 +246,7 @@ def test_a_process_is_replaced_when_it_has_grown(client, start):
     worker = start("--max-memory", "200MiB")
     pid = call(client, "whoami")
     assert call(client, "grow") == pid
-    worker.says("it has passed --max-memory")
+    worker.says("the process exceeded --max-memory")
     assert call(client, "whoami") != pid
 
 

@@ -74,7 +74,7 @@ def test_sync_and_disable(live, tmp_path):
     file.write_text(GATE + "# changed\n")
     same = live("workflow", "sync", str(file))
     assert same.stdout == "unchanged gate, version 1.10\n"
-    assert "give it a new version" in same.stderr
+    assert "change its version" in same.stderr
     file.write_text(GATE.replace("1.10", "1.1"))
     assert live.json("workflow", "sync", str(file))["action"] == "updated"
     assert live.text("workflow", "definition", "gate", "-v", "1.10") == GATE

@@ -94,8 +94,8 @@ async def test_the_commands_and_the_blocking_client(node, client, tmp_path):
         assert flo_secret("set", "A", "--description", "x", given="hidden\n") == (0, "revision 1\n")
         assert flo_secret("set", "B", "--file", str(tmp_path / "pem"))[0] == 0
         for arguments, given, message in (
-            (["C", "hidden"], None, "no argument"),
-            (["C=hidden"], None, "no argument"),
+            (["C", "hidden"], None, "cannot be an argument"),
+            (["C=hidden"], None, "cannot be an argument"),
             (["C"], "", "stdin is empty"),
             (["C"], b"hidden\xff", "base64"),
             (["C"], "hidden" * 11_000, "too long"),

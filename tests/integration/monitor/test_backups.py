@@ -79,7 +79,7 @@ async def test_backup_late(earlier: Watched, tmp_path: Path) -> None:
     async with three.client() as client:
         told = (await client.cluster_status())["last_backup"]
     assert told == {"at_ms": at_ms, "every_ms": 86_400_000}
-    assert "; one is expected every 1d\n" in (await three.flo("cluster", "status")).stdout
+    assert "; a backup is expected every 1d\n" in (await three.flo("cluster", "status")).stdout
     _pass(three, 24.5)
     assert await three.findings("backup_late") == []
 
@@ -94,7 +94,7 @@ async def test_backup_late(earlier: Watched, tmp_path: Path) -> None:
     async with three.finding("backup_late", "is 26 hours old"):
         await _json(three, *forget)
     assert (await three.scrape()).sum(METRIC) == at_ms / 1000
-    assert "; no other is expected\n" in (await three.flo("cluster", "status")).stdout
+    assert "; no further backup is expected\n" in (await three.flo("cluster", "status")).stdout
 
 
 async def test_following_again_ends_the_finding(one: Watched, tmp_path: Path) -> None:

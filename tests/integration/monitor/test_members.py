@@ -68,7 +68,7 @@ async def test_a_dead_node_is_replaced_as_advised_and_forgotten(three: Watched, 
 async def test_a_copy_without_a_vote_and_a_drained_node_are_no_trouble(three: Watched) -> None:
     await three.order("cluster", "drain", "3", "--wait")
     await _is_healthy(three)
-    assert (await _doctor(three))["changes"] == ["node 3 is drained: it leads nothing"]
+    assert (await _doctor(three))["changes"] == ["node 3 is drained: it leads no partitions"]
     assert "note: node 3 is drained" in (await three.flo("doctor")).stdout
     await three.ready()
     await three.order("cluster", "drain", "3", "--undo")

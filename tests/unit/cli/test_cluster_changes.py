@@ -53,20 +53,20 @@ def play(cluster, script):
     ("line", "said"),
     [
         ("remove 0", "1<=x<=65535"),
-        ("remove 3 --wait --dry-run", "give one"),
+        ("remove 3 --wait --dry-run", "cannot be combined"),
         ("set", "Missing argument"),
-        ("set replicas=3", "give replication=N or node.ID.zone=ZONE"),
+        ("set replicas=3", "use replication=N or node.ID.zone=ZONE"),
         ("set replication=0", "must be 1 to 9"),
         ("set replication=", "must be 1 to 9"),
-        ("set replication=3 replication=5", "given twice"),
-        ("set node.0.zone=a", "a node id is 1 to"),
+        ("set replication=3 replication=5", "specified twice"),
+        ("set node.0.zone=a", "the node id must be 1 to"),
         ("set node.1.zone=a@b", "is no zone"),
         ("set node.1.zone=\udcff", "is no zone"),
         (f"set node.1.zone={'z' * 65}", "at most 64"),
         ("set " + " ".join(f"node.{n}.zone=z" for n in range(1, 102)), "split it"),
-        ("upgrade --force", "--force is for --now"),
-        ("upgrade --hold --resume", "exclude each other"),
-        ("upgrade --dry-run", "--dry-run is for"),
+        ("upgrade --force", "--force requires --now"),
+        ("upgrade --hold --resume", "cannot be combined"),
+        ("upgrade --dry-run", "--dry-run requires"),
     ],
     ids=lambda text: ascii(text[:30]),
 )
@@ -88,7 +88,7 @@ def test_a_dry_run_shows_the_steps(run, cluster):
 
 
 def test_progress_is_lines_json_or_a_bar(run, cluster, monkeypatch):
-    text = "1 partition to move, node 4 is away"
+    text = "1 partition to move, node 4 is unreachable"
     play(cluster, answering(MOVING, MOVING, REACHED))
     assert run("cluster", "wait").stderr == f"flo: {text}\n"
     play(cluster, answering(MOVING, REACHED))

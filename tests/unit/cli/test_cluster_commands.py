@@ -63,7 +63,7 @@ def test_status_as_text(run: Run, cluster: FakeCluster) -> None:
 def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
     cluster.nodes[0].status = _status(cluster)
     document = json.loads(run("cluster", "status", "--format", "json").stdout)
-    why = "its client address is not known: it has not been seen since the others started"
+    why = "its client address is not known: it has not connected since the other nodes started"
     learning = "partition 0: node 1 is being repaired, and does not vote yet"
     assert {
         name: document[name] for name in document if name not in ("partitions", "findings")
@@ -206,7 +206,7 @@ def test_status_tells_the_newest_backup_that_any_node_knows(run: Run, cluster: F
         "vitals": {"last_cut_ms": 1_000_000},
         "reports": [{"node_id": 2, "columns": [], "rows": [], "vitals": newer}],
     }
-    assert " ago); one is expected every 10s\n" in run("cluster", "status").stdout
+    assert " ago); a backup is expected every 10s\n" in run("cluster", "status").stdout
     document = json.loads(run("cluster", "status", "--format", "json").stdout)
     assert document["last_backup"] == {"at_ms": 2_000_000, "every_ms": 10_000}
 

@@ -77,7 +77,7 @@ def test_only_a_misspelt_variable_is_warned_of(cluster: FakeCluster) -> None:
     done = invoke(*command, FLO_SERVICE_PORT="9000", FLO_NAMESPCE="x")
     assert done.exit_code == 0
     assert done.stderr == (
-        "flo: warning: FLO_NAMESPCE is no setting: did you mean FLO_NAMESPACE?\n"
+        "flo: warning: FLO_NAMESPCE is not a Flo setting: did you mean FLO_NAMESPACE?\n"
     )
 
 

@@ -85,7 +85,8 @@ def test_the_environment_names_the_file_and_the_option_wins(tmp_path: Path) -> N
         ("[node]\nquite_else = 1", "unknown setting node.quite_else: `flo node --print-config`"),
         (
             "[shop]\nid = 1",
-            "unknown table [shop]: there are [node], [tls], [limits], [wal], [redis], [http], [cl",
+            "unknown table [shop]: the valid tables are [node], [tls],"
+            " [limits], [wal], [redis], [http], [cl",
         ),
         ("[nodes]\nid = 1", "line 1: unknown table [nodes]: did you mean [node]?"),
         ("node = 1", "line 1: node is a table: write [node]"),
@@ -95,7 +96,7 @@ def test_the_environment_names_the_file_and_the_option_wins(tmp_path: Path) -> N
         ("node = { partitions = 0 }", "node.partitions must be 1 to 1024, not 0"),
         ('["node"]\n"partitions" = 0', "node.partitions must be 1 to 1024, not 0"),
         ("[node]\nlisten = 127.0.0.1:9000", "(at line 2, column 15)"),
-        ("[node]\nlisten = 127.0.0.1:9000", 'write listen = "127.0.0.1:9000", with the quotes'),
+        ("[node]\nlisten = 127.0.0.1:9000", 'for example listen = "127.0.0.1:9000" under'),
         ("[node]\nid = 1\nid = 1", "is not valid TOML"),
         (f"[node]\nid = {'9' * 5000}", "is not valid TOML"),
         ("[node", "is not valid TOML"),
@@ -128,7 +129,7 @@ def test_what_was_typed_wrong_names_its_place() -> None:
         ConfigurationError, match=r'^FLO_LIMITS_CALLS_MAX must be at least 1, not "0"'
     ):
         load(["limits"], Given({}, {"FLO_LIMITS_CALLS_MAX": "0"}, None))
-    with pytest.raises(ConfigurationError, match=r"^--cluster must be text that is not empty"):
+    with pytest.raises(ConfigurationError, match=r"^--cluster must be a non-empty string"):
         load(["node"], Given({"node.cluster": ""}, {}, None))
 
 
@@ -165,9 +166,9 @@ def test_a_byte_order_mark_and_the_line_ends_of_windows_do_no_harm(tmp_path: Pat
 def test_unknown_variables_are_warned_of() -> None:
     environment = ["FLO_HSOT", "FLO_DATADIR", "FLO_SERVICE_PORT", "FLO_CONFIG", "FLO_HOST", "HOME"]
     near = [
-        "FLO_DATADIR is no setting: did you mean FLO_DATA_DIR?",
-        "FLO_HSOT is no setting: did you mean FLO_HOST?",
+        "FLO_DATADIR is not a Flo setting: did you mean FLO_DATA_DIR?",
+        "FLO_HSOT is not a Flo setting: did you mean FLO_HOST?",
     ]
     assert unknown_variables(environment, near_only=True) == near
-    rest = ["FLO_SERVICE_PORT is no setting, it has no effect"]
+    rest = ["FLO_SERVICE_PORT is not a Flo setting and has no effect"]
     assert unknown_variables(environment, near_only=False) == near + rest

@@ -105,8 +105,8 @@ def test_an_unknown_variable_is_warned_of() -> None:
     done = CliRunner().invoke(main, ["node", "--print-config"], env=environment)
     assert done.exit_code == 0
     assert done.stderr == (
-        "flo node: warning: FLO_LISTNE is no setting: did you mean FLO_LISTEN?\n"
-        "flo node: warning: FLO_SOMETHING is no setting, it has no effect\n"
+        "flo node: warning: FLO_LISTNE is not a Flo setting: did you mean FLO_LISTEN?\n"
+        "flo node: warning: FLO_SOMETHING is not a Flo setting and has no effect\n"
     )
 
 

@@ -37,7 +37,7 @@ def test_json_as_editors_save_it(tmp_path: Path, encoding: str, bom: str) -> Non
         ('"Zo\udceb"', "not valid UTF-8 at byte 3"),
         ("\r\n", "is empty"),
         ("1\n2", "line 2"),
-        ("NaN", "JSON has no NaN"),
+        ("NaN", "JSON does not allow NaN"),
         pytest.param("[" * 200_000, "nested too deeply", id="deep"),
     ],
 )

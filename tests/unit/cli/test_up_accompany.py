@@ -135,7 +135,7 @@ async def test_it_tells_moves_and_deaths(tmp_path: Path) -> None:
         assert any(line.startswith("node 1 ended with exit code 5") for line in screen.lines)
         await screen.until(lambda it: [r.state for r in it.pictures[-1].rows] == ["ended", "up"])
         up.end(2)
-        with pytest.raises(UpError, match="all nodes have ended"):
+        with pytest.raises(UpError, match="all nodes have exited"):
             await run
 
 

@@ -33,7 +33,7 @@ def test_a_taken_port_is_named_and_the_secret_kept(tmp_path: Path) -> None:
         arguments = ["up", "--data-dir", str(tmp_path), "--base-port", str(port)]
         refused = CliRunner().invoke(main, arguments)
         assert refused.exit_code == 3
-        assert f"port {port} is taken (node 1 wants it for clients)" in refused.stderr
+        assert f"port {port} is taken (node 1 needs it to listen for clients)" in refused.stderr
         secret = load_secret(tmp_path / "secret")
         assert CliRunner().invoke(main, arguments).exit_code == 3
         assert load_secret(tmp_path / "secret") == secret
@@ -56,7 +56,7 @@ def test_another_size_is_refused(tmp_path: Path, option: str, given: int, found:
     arguments = ["up", "--data-dir", str(tmp_path), option, str(given)]
     refused = CliRunner().invoke(main, arguments)
     assert refused.exit_code == 3
-    assert f"holds a cluster with {option} {found}, this start gives {option} {given}" in (
+    assert f"holds a cluster with {option} {found}, but you passed {option} {given}" in (
         refused.stderr
     )
     assert len(refused.stderr.splitlines()) == 1
