@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from cluster.config.node import NodeConfig
-    from cluster.doors.local_channel import LocalConnector
     from cluster.node import NodeCore
+    from cluster.protocols.local_channel import LocalConnector
     from cluster.util.clock import Clock
 
 _NAMESPACE = "default"
@@ -236,7 +236,7 @@ class Node:
             raise
 
     async def _open_client(self) -> None:
-        from cluster.doors.local_channel import LocalConnector
+        from cluster.protocols.local_channel import LocalConnector
 
         host, port = self._core.config.client_address
         endpoint = Endpoint(host, port or self._core.client_port)

@@ -10,46 +10,46 @@ from random import SystemRandom
 from typing import TYPE_CHECKING
 
 from cluster.assembly.bootstrap import founding_options, join, settled
-from cluster.assembly.core import IDLE_TICK_S, TICK_S, Assembly
+from cluster.assembly.core import IDLE_TICK_S, TICK_S, NodeAssembly
 from cluster.assembly.lost_log import open_data, others_have_majority, prepare_directory
 from cluster.assembly.recoverability import others_of
 from cluster.config.certificates import Certificates
 from cluster.config.machine import socket_folder
 from cluster.control.address_book import AddressBook
 from cluster.control.admission import own_identity
-from cluster.control.devices import Devices
+from cluster.control.devices import NodeEnvironment
 from cluster.control.topology import Topology
-from cluster.doors.flo_door import FloDoor
-from cluster.doors.gateway import Gateway
-from cluster.doors.http.server import HttpServer
-from cluster.doors.protocols import RESP
-from cluster.doors.resp.client import Server
-from cluster.doors.resp.door import RespDoor
-from cluster.doors.resp.in_flight import InFlight
-from cluster.doors.resp.pool import Pool
-from cluster.doors.resp.sentinel_events import SentinelEvents
 from cluster.engine.host.api_port import ApiPort
-from cluster.engine.host.assignments import Duties
-from cluster.engine.host.node_info import Site
-from cluster.engine.host.supervisor import EngineState, Running, Supervisor
+from cluster.engine.host.assignments import AssignmentTracker
+from cluster.engine.host.node_info import NodeInfo
+from cluster.engine.host.supervisor import EngineState, RunningEngine, Supervisor
 from cluster.errors import DataDamagedError, NodeFailedError, NodeRemovedError, StartError
-from cluster.membership.cluster_identity import IdentityKeeper
-from cluster.membership.join_requests import Reception
-from cluster.membership.mark_gossip import MarkGossip
+from cluster.membership.cluster_identity import IdentityManager
+from cluster.membership.join_requests import JoinHandler
+from cluster.membership.mark_gossip import SyncPositionGossip
 from cluster.membership.peer_handler import NodePeerHandler
-from cluster.monitor.event_log import Chronicle, Look, look_at
+from cluster.monitor.event_log import EventLogger, ReplicaSample, look_at
 from cluster.monitor.machine import MachineMonitor
 from cluster.monitor.monitor import Monitor
 from cluster.monitor.sentinel_view import view_of
 from cluster.monitor.sources import Sources
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
+from cluster.protocols.detection import RESP
+from cluster.protocols.flo_handler import FloHandler
+from cluster.protocols.gateway import Gateway
+from cluster.protocols.http.server import HttpServer
+from cluster.protocols.resp.batcher import CommandBatcher
+from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.handler import RespHandler
+from cluster.protocols.resp.in_flight import InFlight
+from cluster.protocols.resp.sentinel_events import SentinelEvents
 from cluster.raft.types import InvariantBrokenError
 from cluster.routing import draining
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.damage import RepairAdvice
-from cluster.upkeep.degrading import Degrading
-from cluster.upkeep.scrubbing import Scrubbing
+from cluster.upkeep.degrading import DegradedRestart
+from cluster.upkeep.scrubbing import Scrubber
 from cluster.util.addresses import Address
 from cluster.util.clock import Clock, SystemClock
 from flo.wire.dialects import DIALECTS
@@ -83,7 +83,7 @@ class NodeCore:
         clock: Clock | None = None,
         on_failure: "Callable[[NodeFailedError], None]",
         command: str = "flo node ...",
-        engine: "Callable[[Site], Running] | None" = None,
+        engine: "Callable[[NodeInfo], RunningEngine] | None" = None,
     ) -> None:
         self.config = config
         """After `open`, with what the data directory tells: id, partitions and replication."""
@@ -283,11 +283,11 @@ class NodeCore:
             identity=identity,
         )
         devices, incarnation = self._new_devices(), data.directory.incarnation
-        self._marks = MarkGossip(data.marks, incarnation, start_id, topology, devices)
+        self._marks = SyncPositionGossip(data.marks, incarnation, start_id, topology, devices)
         handler.marks = self._marks
         self._others_have_majority = partial(others_have_majority, topology, handler)
         try:
-            self._parts = Assembly(
+            self._parts = NodeAssembly(
                 config,
                 topology,
                 data,
@@ -306,13 +306,13 @@ class NodeCore:
         self._follow_members(topology, handler)
         self._watch(topology, handler)
 
-    def _new_devices(self) -> Devices:
+    def _new_devices(self) -> NodeEnvironment:
         self._executors = (
             ThreadPoolExecutor(max_workers=2, thread_name_prefix="flo-disk"),
             ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-snapshot"),
             ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-checkpoint"),
         )
-        return Devices(
+        return NodeEnvironment(
             self._clock,
             SystemRandom(),
             self._network,
@@ -335,22 +335,22 @@ class NodeCore:
         if registry is None or access is None:
             raise AssertionError("only simulations have no control partition")
         directory, machine = self._data.directory, self.config.machine
-        reception = Reception(
+        reception = JoinHandler(
             topology, directory, registry, access, handler.linked, machine=machine
         )
         self._network.on_guest = reception.receive
-        self._identity = IdentityKeeper(
+        self._identity = IdentityManager(
             self._data.directory, self._parts.dispatcher, self._parts.groups, self._executors[0]
         )
         self._parts.describe.read_identity = self._identity.identity
 
-    def _look_at_replicas(self) -> list[Look]:
+    def _look_at_replicas(self) -> list[ReplicaSample]:
         self._parts.election_log.flush()  # The log has an election before its result.
         return [look_at(each) for each in self.partitions.values()]
 
     def _watch(self, topology: Topology, handler: NodePeerHandler) -> None:
         config, data = self.config, self._data
-        self._chronicle = Chronicle(
+        self._chronicle = EventLogger(
             topology=topology,
             look=self._look_at_replicas,
             reports=handler.reports,
@@ -361,7 +361,7 @@ class NodeCore:
         )
         self._reports = handler.reports
         self._watch_for_damage(topology)
-        self._duties = Duties(self._parts, topology, handler.reports, self._api)
+        self._duties = AssignmentTracker(self._parts, topology, handler.reports, self._api)
         self._in_flight = InFlight(self._parts.dispatcher)
         self._gateway = self._new_gateway(topology, handler)
         self._parts.turns.on_answered = self._gateway.flush
@@ -388,8 +388,8 @@ class NodeCore:
 
     def _new_gateway(self, topology: Topology, handler: NodePeerHandler) -> Gateway:
         config = self.config
-        flo = partial(FloDoor, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
-        pool = Pool(self.router, self._loop.call_soon, self._in_flight)
+        flo = partial(FloHandler, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
+        pool = CommandBatcher(self.router, self._loop.call_soon, self._in_flight)
         server = Server(config, self._clock, SystemRandom(), self._parts.broadcast)
         server.voter_count = lambda: min([len(each) for each in topology.replicas])
         server.cursors = self._parts.cursors
@@ -398,7 +398,7 @@ class NodeCore:
             server.level = lambda: registry.level
         server.masters.view_of = partial(view_of, topology, handler, self._parts)
         self._sentinel_events = SentinelEvents(server)
-        resp = partial(RespDoor, server, pool)
+        resp = partial(RespHandler, server, pool)
         return Gateway(
             self.router, config.limits, self._loop, new_door=flo, serial_doors={RESP: resp}
         )
@@ -443,7 +443,9 @@ class NodeCore:
             access = self._parts.access
             tls = None if self.certificates is None else self.certificates.context
             assert access is not None, "only simulations have no control partition"
-            site = Site(self.config, self._gateway, self._clock, self._api, access=access, tls=tls)
+            site = NodeInfo(
+                self.config, self._gateway, self._clock, self._api, access=access, tls=tls
+            )
             launch = partial(self._launch_engine, site)
             self.engine = Supervisor(self._duties.look, launch, self._clock, self._tell_engine)
 
@@ -507,10 +509,10 @@ class NodeCore:
                 each.node for each in topology.configurations[number].voters if each.node != own
             ]
 
-        self._scrubbing = Scrubbing(
+        self._scrubbing = Scrubber(
             parts.groups, self._clock, SystemRandom(), works, parts.compaction.check_snapshot
         )
-        self._degrading = Degrading(
+        self._degrading = DegradedRestart(
             parts.groups,
             parts.compaction,
             parts,

@@ -12,7 +12,7 @@ from flo._validation.names import decode_key
 from flo.exceptions import ValidationError
 from flo.kv_types import KVChange
 from flo.wire.counters import COUNTER_MARK
-from flo.wire.messages.kv_watch import KvChange, KvChanges, KvPlace, KvWatch
+from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCursor
 
 WAIT_MS = 30_000
 BUFFER_BYTES_MAX = 16 << 20
@@ -20,13 +20,13 @@ BUFFER_BYTES_MAX = 16 << 20
 
 _CHANGE_BYTES = 300
 """Approximate memory of a change beside its key and value."""
-START = KvPlace(0, 0, 0, b"")
+START = KvWatchCursor(0, 0, 0, b"")
 """The place of a program that knows nothing."""
 _UNKNOWN = "-"
 """Stands in a position for a partition whose present keys were not all told."""
 
 
-class _Reached(NamedTuple):
+class _VersionWatermark(NamedTuple):
     """Follows the changes of an answer: all changes of the partition up to this version were
     told."""
 
@@ -53,7 +53,7 @@ class Watch:
         self._reached: list[int | None] = [_version_of(each.place) for each in requests]
         self._position = ""
         self._compacted = False
-        self._pending: OrderedDict[bytes | int, KvChange | _Reached] = OrderedDict()
+        self._pending: OrderedDict[bytes | int, KvChange | _VersionWatermark] = OrderedDict()
         """Changes by key, in the order in which the program gets them."""
         self._marks = 0
         self._nbytes = 0
@@ -154,14 +154,16 @@ class Watch:
             self._pending[change.key] = change
             self._nbytes += _size_of(change)
         self._marks += 1
-        self._pending[self._marks] = _Reached(number, _version_of(answer.place), not answer.more)
+        self._pending[self._marks] = _VersionWatermark(
+            number, _version_of(answer.place), not answer.more
+        )
 
     def _pass_marks(self) -> None:
         """Notes what was reached with the changes that the program has got."""
         passed = False
         while self._pending:
             key, item = next(iter(self._pending.items()))
-            if not isinstance(item, _Reached):
+            if not isinstance(item, _VersionWatermark):
                 break
             del self._pending[key]
             self._reached[item.partition] = item.version
@@ -177,7 +179,7 @@ class Watch:
         )
 
 
-def places_after(after: str | int | None, count: int) -> list[KvPlace]:
+def places_after(after: str | int | None, count: int) -> list[KvWatchCursor]:
     """The places in so many partitions to begin at; START where not all present keys were told."""
     if after is None:
         return [START] * count
@@ -186,14 +188,17 @@ def places_after(after: str | int | None, count: int) -> list[KvPlace]:
         raise ValidationError(
             f"after of {after!r}: give the position of a change from the same kind of watch"
         )
-    return [START if each == _UNKNOWN else KvPlace(int(each), int(each), 0, None) for each in parts]
+    return [
+        START if each == _UNKNOWN else KvWatchCursor(int(each), int(each), 0, None)
+        for each in parts
+    ]
 
 
 def _is_version(text: str) -> bool:
     return text.isascii() and text.isdigit() and int(text) < 1 << 64
 
 
-def _version_of(place: KvPlace | None) -> int | None:
+def _version_of(place: KvWatchCursor | None) -> int | None:
     """Up to which version a place has all changes."""
     if place is None:
         return None

@@ -47,7 +47,7 @@ from flo.functions.secrets import SecretOperations
 from flo.functions.worker import FunctionWorker
 from flo.keys import KeyOperations
 from flo.kv import KVOperations
-from flo.lock import Lock, Terms
+from flo.lock import AcquireOptions, Lock
 from flo.namespaces import NamespaceOperations
 from flo.queue import QueueOperations
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
@@ -914,7 +914,7 @@ class FloClient:
         self.keys: KeyOperations = KeyOperations(self._open_caller)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._open_caller)
 
-    def _terms(self, ttl: Duration, wait: Duration | None, owner: str | None) -> Terms:
+    def _terms(self, ttl: Duration, wait: Duration | None, owner: str | None) -> AcquireOptions:
         ttl_s = amount_of(ttl, 1000)
         if ttl_s is None or not _LOCK_TTL_S[0] <= ttl_s <= _LOCK_TTL_S[1]:
             raise ValidationError(f"ttl of {ttl!r}: give 0.1 s to a day, as 30 or '30s'")
@@ -923,7 +923,7 @@ class FloClient:
             raise ValidationError(f"wait of {wait!r}: give seconds, or text such as '10s'")
         namespace = encode_namespace(self.namespace)
         owner = owner or f"{socket.gethostname()}:{os.getpid()}"
-        return Terms(namespace, rounded(ttl_s * 1000), wait_s, owner)
+        return AcquireOptions(namespace, rounded(ttl_s * 1000), wait_s, owner)
 
 
 def _check_limits(in_flight_max: int, retry: object, timeout_ms: Duration) -> None:

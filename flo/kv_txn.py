@@ -12,7 +12,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import NoReturn, TypeVar, cast
 
-from flo._rpc.call import Copies
+from flo._rpc.call import RepeatedCommits
 from flo._rpc.caller import Caller
 from flo._util.counters import marked
 from flo._validation.checks import options_of
@@ -30,7 +30,7 @@ from flo.exceptions import (
     ValidationError,
 )
 from flo.functions._store.gateway import Gateway
-from flo.functions.outbox import Letters, Outbox
+from flo.functions.outbox import Outbox, UnsentMessages
 from flo.types import (
     DeleteOptions,
     GetResult,
@@ -77,8 +77,8 @@ class Transaction:
         self._is_resumed = is_resumed
         self._ended = False
         self._commit_asked = False
-        self._commits = Copies()
-        self._letters: Letters | None = None
+        self._commits = RepeatedCommits()
+        self._letters: UnsentMessages | None = None
 
     @property
     def id(self) -> int:
@@ -96,7 +96,9 @@ class Transaction:
         only if this object commits the transaction.
         """
         if self._letters is None:
-            self._letters = Letters(Gateway(self._caller, self._namespace), self._check_unsent)
+            self._letters = UnsentMessages(
+                Gateway(self._caller, self._namespace), self._check_unsent
+            )
         return self._letters.outbox
 
     async def put(

@@ -49,7 +49,7 @@ _RELEASE_S = 5.0
 _logger = logging.getLogger("flo")
 
 
-class Terms(NamedTuple):
+class AcquireOptions(NamedTuple):
     """How a lock is taken. `wait_s` may be infinite."""
 
     namespace: bytes
@@ -58,7 +58,7 @@ class Terms(NamedTuple):
     owner: str
 
 
-class _Line(asyncio.Lock):
+class _WaitQueue(asyncio.Lock):
     """Those who wait for one lock with the same client. Only the first asks the cluster, so that a
     release does not make all of them ask at once."""
 
@@ -66,7 +66,7 @@ class _Line(asyncio.Lock):
     """Who of them has the lock."""
 
 
-_Lines: TypeAlias = "WeakValueDictionary[tuple[bytes, str], _Line]"
+_Lines: TypeAlias = "WeakValueDictionary[tuple[bytes, str], _WaitQueue]"
 _lines: WeakKeyDictionary[Caller, _Lines] = WeakKeyDictionary()
 """By client, while it is open, then by namespace and key."""
 
@@ -82,7 +82,7 @@ class Lock:
     """
 
     def __init__(
-        self, caller: Callable[[], Caller], kv: KVOperations, key: str, terms: Terms
+        self, caller: Callable[[], Caller], kv: KVOperations, key: str, terms: AcquireOptions
     ) -> None:
         self._caller = caller
         self._kv = kv
@@ -95,7 +95,7 @@ class Lock:
         self._process = os.getpid()
         self._turn = asyncio.Lock()
         """For those who share this object: its fields are about one holder."""
-        self._line: _Line | None = None
+        self._line: _WaitQueue | None = None
         self._token = 0
         self._until_s = -inf
         """By the monotonic clock: the holder may rely on the lock until then."""
@@ -164,7 +164,7 @@ class Lock:
         is_taken = False
         try:
             lines = _lines.setdefault(self._caller(), WeakValueDictionary())
-            line = lines.setdefault((self._namespace, self._key), _Line())
+            line = lines.setdefault((self._namespace, self._key), _WaitQueue())
             if await _entered(line, until_s):
                 self._line = line
                 is_taken = await self._take(until_s)

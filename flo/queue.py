@@ -24,8 +24,8 @@ from flo._validation.checks import (
 )
 from flo._validation.names import decode_key, encode_key, encode_namespace, encode_prefix
 from flo._validation.queue_items import item_of, messages_of, steps_of
-from flo._worker.acks import QueueDesk
-from flo._worker.consuming import Consumption
+from flo._worker.acks import QueueAcknowledger
+from flo._worker.consuming import ConsumedMessages
 from flo._worker.leases import LEASE_MS
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError
@@ -223,7 +223,7 @@ class QueueOperations:
         info = await persist(self._caller, partial(self.info, queue, namespace=options.namespace))
         # Without leases, a message that is taken and not yielded would be lost.
         is_leased = info.delivery is Delivery.LEASE
-        consumption = Consumption(
+        consumption = ConsumedMessages(
             self._caller,
             self._desk(queue, options.namespace),
             partial(self.dequeue, queue, options=waiting),
@@ -627,8 +627,8 @@ class QueueOperations:
         )
         return messages_of(result)
 
-    def _desk(self, queue: str, namespace: str | None) -> QueueDesk:
-        return QueueDesk(self._caller, *self._place(queue, namespace))
+    def _desk(self, queue: str, namespace: str | None) -> QueueAcknowledger:
+        return QueueAcknowledger(self._caller, *self._place(queue, namespace))
 
     async def _write(self, body: Body, name: bytes, timeout_ms: Duration | None) -> Result:
         caller = self._caller()

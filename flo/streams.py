@@ -40,7 +40,7 @@ from flo._validation.stream_arguments import (
     wire_id,
     wire_ids,
 )
-from flo._worker.acks import GroupDesk
+from flo._worker.acks import GroupAcknowledger
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError
 from flo.stream_types import (
@@ -1019,10 +1019,12 @@ class StreamOperations:
         )
         return read_result(result)
 
-    def _group_desk(self, stream: str, group: str, consumer: str, space: str | None) -> GroupDesk:
+    def _group_desk(
+        self, stream: str, group: str, consumer: str, space: str | None
+    ) -> GroupAcknowledger:
         namespace, name = self._place(stream, space)
         where = (namespace, name, group_name(group, "group"))
-        return GroupDesk(self._caller, where, encode_text(consumer, "consumer name"))
+        return GroupAcknowledger(self._caller, where, encode_text(consumer, "consumer name"))
 
     async def _set_retries(
         self,

@@ -7,7 +7,7 @@ from typing import Any, TypeAlias, cast
 from flo.client import FloClient
 from flo.exceptions import RunFailedError, ValidationError
 from flo.functions._runtime.checking import Check
-from flo.functions._runtime.in_memory import Played, Rehearsal
+from flo.functions._runtime.in_memory import InMemoryGateway, InMemoryRun
 from flo.functions._store.event_records import data_of, new_event
 from flo.functions._store.gateway import verify_input
 from flo.functions._store.step_ids import UNDO
@@ -183,8 +183,8 @@ def _rehearsal(
     events: _Named,
     outbox: list[Any] | None,
     secrets: Mapping[str, str] | None,
-) -> Rehearsal:
-    rehearsal = Rehearsal(_by_name(steps), [] if outbox is None else outbox)
+) -> InMemoryGateway:
+    rehearsal = InMemoryGateway(_by_name(steps), [] if outbox is None else outbox)
     rehearsal.calls = _by_name(calls)
     rehearsal.secrets.update(secrets or {})
     for name, data in events.items() if isinstance(events, Mapping) else events:
@@ -193,8 +193,12 @@ def _rehearsal(
 
 
 def _first_run(
-    rehearsal: Rehearsal, function: object, value: object, messages: _Named, version: int | None
-) -> Played:
+    rehearsal: InMemoryGateway,
+    function: object,
+    value: object,
+    messages: _Named,
+    version: int | None,
+) -> InMemoryRun:
     if not isinstance(function, Function):
         raise ValidationError(f"{function!r} is no function of an app: use @app.function")
     start = rehearsal.new_start(function, value)

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, TypeAlias, cast
 from flo._rpc.observer import Reporter
 from flo._worker.action_worker import ActionWorker as ActionWorker
 from flo._worker.base import BaseWorker as BaseWorker
-from flo._worker.base import Shift as Shift
+from flo._worker.base import WorkerLoopInterface
 from flo._worker.inflight import Source
-from flo._worker.loop import Crew, Measures
+from flo._worker.loop import WorkerLimits, WorkerLoop
 from flo._worker.sources import QueueSource, StreamSource
 from flo.action_context import ActionContext as ActionContext
 from flo.action_context import ActionHandler as ActionHandler
@@ -47,7 +47,7 @@ _Handler: TypeAlias = Callable[[DeliveryContext], Awaitable[None]]
 class Worker(BaseWorker):
     """What workers of queues and of streams have in common."""
 
-    def __init__(self, client: "FloClient", handler: _Handler, measures: Measures) -> None:
+    def __init__(self, client: "FloClient", handler: _Handler, measures: WorkerLimits) -> None:
         check_handler(handler)
         super().__init__()
         self._client = client
@@ -58,8 +58,8 @@ class Worker(BaseWorker):
         """By what the log calls the work on them."""
         raise NotImplementedError
 
-    def _new_crew(self) -> Shift:
-        return Crew(
+    def _new_crew(self) -> WorkerLoopInterface:
+        return WorkerLoop(
             self._handler,
             self._sources(),
             self._measures,
@@ -127,7 +127,7 @@ class StreamWorker(Worker):
         super().__init__(
             parent_client,
             cast(_Handler, handler),
-            Measures(concurrency, batch_size, message_timeout_s(message_timeout)),
+            WorkerLimits(concurrency, batch_size, message_timeout_s(message_timeout)),
         )
 
     def _sources(self) -> Mapping[str, Source]:
@@ -182,7 +182,7 @@ class QueueWorker(Worker):
         super().__init__(
             parent_client,
             cast(_Handler, handler),
-            Measures(concurrency, batch_size, message_timeout_s(message_timeout)),
+            WorkerLimits(concurrency, batch_size, message_timeout_s(message_timeout)),
         )
 
     def _sources(self) -> Mapping[str, Source]:

@@ -89,7 +89,7 @@ class QueueWorkerOptions:
         self.message_timeout = message_timeout_s(self.message_timeout)
 
 
-class Grip(Protocol):
+class DeliveryHandle(Protocol):
     """What a worker lets a handler do with a delivery."""
 
     async def settle(self, outcome: Outcome, ms: int | None = None) -> None:
@@ -108,7 +108,7 @@ class DeliveryContext:
     In a context that you construct yourself, as in a test, `ack`, `nack` and `touch` do nothing.
     """
 
-    _grip: Grip | None = None
+    _grip: DeliveryHandle | None = None
 
     @property
     def payload(self) -> bytes:

@@ -5,7 +5,7 @@ import json
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster.findings import TABLE, Row
+from cluster.findings import TABLE, FindingRule
 
 DEPLOY = Path(__file__).parents[1] / "deploy"
 ALERTS = DEPLOY / "prometheus" / "alerts.yml"
@@ -90,7 +90,7 @@ _FUNCTIONS = (
 )
 
 
-def alert_of(row: Row) -> Alert:
+def alert_of(row: FindingRule) -> Alert:
     # A node that is cut off sees no leader and no backup, unlike the others: all must agree.
     combined = "min" if row.code in ("no_leader", "backup_late") else "max"
     return Alert(

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cluster.doors.resp.table import GROUPS
+from cluster.protocols.resp.table import GROUPS
 
 PAGE = Path(__file__).parents[1] / "docs" / "reference" / "redis-commands.md"
 _TITLES = {

@@ -21,7 +21,7 @@ import uvloop
 from bench.harness.cluster_view import leader_of_database, wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.window import Window
-from bench.load.workloads import WORKLOADS, Target, Workbench
+from bench.load.workloads import WORKLOADS, Target, WorkloadRunner
 from bench.peers.peer import Load
 from bench.resp.load import Endpoint
 from bench.runs.flo_program import app_of
@@ -88,7 +88,7 @@ async def run_functions(cluster, name):
 async def loads(cluster):
     """By name, a function that puts the cluster under that load."""
     found = {}
-    workbench = Workbench(cluster, 128, keys=4 * WINDOW.count)
+    workbench = WorkloadRunner(cluster, 128, keys=4 * WINDOW.count)
     for name in WORKLOADS:
         window = Window(count=WINDOW.count // 4, warmup_s=0.0) if name == "scan" else WINDOW
         found[name] = partial(workbench.sample, Target(name, "leaders", OUTSTANDING), window)

@@ -9,14 +9,14 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.harness.footprint import Resident, resident_of
+from bench.harness.footprint import ResidentMemory, resident_of
 from bench.harness.local_cluster import NODE_PYTHON, LocalCluster
 
 _LOOK_S = 0.01
 _TOLD_CHARACTERS = 2_000
 
 
-class Span(NamedTuple):
+class TimeSpan(NamedTuple):
     """A period, by `time.perf_counter`."""
 
     begun: float
@@ -27,16 +27,16 @@ class Span(NamedTuple):
         return self.ended - self.begun
 
 
-class Watched(NamedTuple):
+class MemoryPeaks(NamedTuple):
     """The peaks of memory in a period."""
 
-    span: Span
-    command: Resident
+    span: TimeSpan
+    command: ResidentMemory
     nodes_growth_mib: float
     """Of the anonymous memory of the node that grew most."""
 
 
-class Watch:
+class MemoryMonitor:
     """Begins a period. Call `look` often."""
 
     def __init__(self, cluster: LocalCluster, pid: int | None = None) -> None:
@@ -45,19 +45,19 @@ class Watch:
             each.pid: resident_of(each.pid).anonymous for each in cluster.processes.values()
         }
         self._begun = time.perf_counter()
-        self._command = Resident()
+        self._command = ResidentMemory()
         self._growth = 0.0
 
     async def look(self) -> None:
         """Takes note, and pauses."""
         if self._pid is not None:
-            self._command = Resident(*map(max, self._command, resident_of(self._pid)))
+            self._command = ResidentMemory(*map(max, self._command, resident_of(self._pid)))
         for pid, before in self._before.items():
             self._growth = max(self._growth, resident_of(pid).anonymous - before)
         await asyncio.sleep(_LOOK_S)
 
-    def end(self) -> Watched:
-        return Watched(Span(self._begun, time.perf_counter()), self._command, self._growth)
+    def end(self) -> MemoryPeaks:
+        return MemoryPeaks(TimeSpan(self._begun, time.perf_counter()), self._command, self._growth)
 
 
 class Command:
@@ -90,17 +90,17 @@ class Command:
         self._process.kill()
         self._process.wait()
 
-    async def until_end(self) -> Watched:
-        watch = Watch(self._cluster, self._process.pid)
+    async def until_end(self) -> MemoryPeaks:
+        watch = MemoryMonitor(self._cluster, self._process.pid)
         while self._process.poll() is None:
             await watch.look()
         if self._process.returncode:
             raise self._failure()
         return watch.end()
 
-    async def until_lines(self, count: int) -> Watched:
+    async def until_lines(self, count: int) -> MemoryPeaks:
         """Waits until it has printed so many in all."""
-        watch = Watch(self._cluster, self._process.pid)
+        watch = MemoryMonitor(self._cluster, self._process.pid)
         while self._output.read_bytes().count(b"\n") < count:
             if self._process.poll() is not None:
                 raise self._failure()

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from bench.backup.commands import Watched
+from bench.backup.commands import MemoryPeaks
 from bench.harness.tables import Row
 
 MEMORY = {
@@ -26,7 +26,7 @@ class BackupPlan:
     repartition: bool = True
 
 
-def memory_cells(watched: list[Watched]) -> Row:
+def memory_cells(watched: list[MemoryPeaks]) -> Row:
     """The highest of these periods."""
     return {
         "peak_mib": round(max(each.command.peak for each in watched)) or None,

@@ -6,7 +6,7 @@ import statistics
 import time
 from pathlib import Path
 
-from bench.backup.commands import Command, Watched
+from bench.backup.commands import Command, MemoryPeaks
 from bench.backup.plan import MEMORY, BackupPlan, memory_cells
 from bench.harness.cluster_view import leaders_of
 from bench.harness.measured_cluster import MeasuredCluster
@@ -92,10 +92,12 @@ async def _fill(cluster: MeasuredCluster, there: Workload, keys: int, value_byte
     return puts
 
 
-async def _repeat(cluster: MeasuredCluster, name: str, backup: Path, most: int) -> list[Watched]:
+async def _repeat(
+    cluster: MeasuredCluster, name: str, backup: Path, most: int
+) -> list[MemoryPeaks]:
     new = cluster.directory / "restored"
     words = [word.format(backup=backup, new=new) for word in _COMMANDS[name].split()]
-    runs: list[Watched] = []
+    runs: list[MemoryPeaks] = []
     while len(runs) < most and sum(each.span.seconds for each in runs) < _REPEATED_S:
         written = backup if name == "create" else new
         await asyncio.to_thread(shutil.rmtree, written, ignore_errors=True)

@@ -5,17 +5,17 @@ import statistics
 from bisect import bisect_left
 from operator import add
 
-from bench.backup.commands import Span
+from bench.backup.commands import TimeSpan
 from bench.harness.tables import Row
 from bench.load.paced import Record
 from bench.load.window import Sample
-from cluster.backup.holds import HOLD_S
+from cluster.backup.write_barriers import HOLD_S
 
 _AFTER_CUT_S = 0.05
 _SLIDE_S = 0.05
 
 
-class Waits:
+class LatencyStats:
     def __init__(self, record: Record, rate: int) -> None:
         self._rate = rate
         self._puts = sorted(zip(record.due, record.waited, strict=True))
@@ -23,7 +23,7 @@ class Waits:
         self._refused = sorted(record.failed)
         self._longest = max(record.waited, default=0.0)
 
-    def during(self, spans: list[Span]) -> Row:
+    def during(self, spans: list[TimeSpan]) -> Row:
         """Rates count a put when it was answered, waits when it was due."""
         seconds = sum(each.seconds for each in spans)
         per_second = sum(_count(self._answered, each) for each in spans) / seconds
@@ -49,29 +49,29 @@ class Waits:
 
     def _longest_at(self, moment: float) -> float:
         begun = moment - HOLD_S
-        puts = self._due(Span(begun - self._longest, moment + _AFTER_CUT_S))
+        puts = self._due(TimeSpan(begun - self._longest, moment + _AFTER_CUT_S))
         return max((waited for due, waited in puts if due + waited >= begun), default=0.0)
 
-    def _due(self, span: Span) -> list[tuple[float, float]]:
+    def _due(self, span: TimeSpan) -> list[tuple[float, float]]:
         first, end = (bisect_left(self._puts, (each,)) for each in span)
         return self._puts[first:end]
 
-    def _worst(self, span: Span) -> float:
+    def _worst(self, span: TimeSpan) -> float:
         length = min(1.0, span.seconds)
         steps = range(int((span.seconds - length) / _SLIDE_S) + 1)
         starts = (span.begun + step * _SLIDE_S for step in steps)
-        return min(_count(self._answered, Span(at, at + length)) for at in starts) / length
+        return min(_count(self._answered, TimeSpan(at, at + length)) for at in starts) / length
 
 
 def midway(moments: list[float]) -> list[float]:
     return [(first + second) / 2 for first, second in itertools.pairwise(moments)]
 
 
-def spread(spans: list[Span], count: int) -> list[float]:
+def spread(spans: list[TimeSpan], count: int) -> list[float]:
     """So many moments, evenly over spans of about the same length."""
     places = (divmod((number + 0.5) * len(spans) / count, 1) for number in range(count))
     return [spans[int(at)].begun + share * spans[int(at)].seconds for at, share in places]
 
 
-def _count(ordered: list[float], span: Span) -> int:
+def _count(ordered: list[float], span: TimeSpan) -> int:
     return bisect_left(ordered, span.ended) - bisect_left(ordered, span.begun)

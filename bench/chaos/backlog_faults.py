@@ -9,7 +9,7 @@ from functools import partial
 from bench.chaos import volumes
 from bench.chaos.backlogs import BACKLOGS
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.faults import Draw, Kill, Kinds
+from bench.chaos.faults import Kill, Kinds, TargetPicker
 from bench.chaos.waiting import PATIENCE_S
 from bench.harness.cluster_view import ask
 from bench.harness.local_cluster import LocalCluster
@@ -59,7 +59,7 @@ class FullOfBacklog:
             volumes.resize(folder, None)
 
 
-def _of_all(kind: str, draw: Draw) -> FullOfBacklog:
+def _of_all(kind: str, draw: TargetPicker) -> FullOfBacklog:
     return FullOfBacklog(draw.nodes, kind)
 
 

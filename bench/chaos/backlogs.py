@@ -10,10 +10,10 @@ from itertools import count
 from secrets import token_hex
 from typing import TypeVar
 
+from bench.chaos.client_access import ClientAccess
 from bench.chaos.disk_faults import key_in_each_partition
 from bench.chaos.histories.operations import Outcome
 from bench.chaos.loads.redis_link import RedisLink
-from bench.chaos.reach import Reach
 from bench.chaos.waiting import EXPECTED, PATIENCE_S, eventually
 from flo import App, FloClient, StreamReadOptions, StreamTrimOptions
 
@@ -42,7 +42,7 @@ async def insist(call: Callable[[], Awaitable[_T]]) -> _T:
 class Backlog(ABC):
     """`client` is a patient one of `reach`. The methods raise AssertionError."""
 
-    def __init__(self, reach: Reach, client: FloClient) -> None:
+    def __init__(self, reach: ClientAccess, client: FloClient) -> None:
         self.name = f"backlog-{token_hex(4)}"
         self.accepted: set[int] = set()
         self._reach, self._client = reach, client
@@ -138,7 +138,7 @@ class KeyBacklog(Backlog):
 class RunBacklog(Backlog):
     """Its worker starts only when the disks are full."""
 
-    def __init__(self, reach: Reach, client: FloClient) -> None:
+    def __init__(self, reach: ClientAccess, client: FloClient) -> None:
         super().__init__(reach, client)
         self._app = App(self.name, edition=2)
 
@@ -202,7 +202,7 @@ class ListBacklog(Backlog):
             await link.close()
 
 
-BACKLOGS: dict[str, Callable[[Reach, FloClient], Backlog]] = {
+BACKLOGS: dict[str, Callable[[ClientAccess, FloClient], Backlog]] = {
     "a queue": QueueBacklog,
     "a stream": StreamBacklog,
     "keys": KeyBacklog,

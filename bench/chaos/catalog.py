@@ -8,18 +8,18 @@ from bench.chaos.damage_faults import DAMAGE_FAULTS
 from bench.chaos.deploy_faults import DEPLOY_FAULTS
 from bench.chaos.disk_faults import DISK_FAULTS
 from bench.chaos.engine_faults import AHEAD, ENGINE_FAULTS, LEAP
-from bench.chaos.faults import FAULTS, POWER_FAULTS, Draw, Kinds
+from bench.chaos.faults import FAULTS, POWER_FAULTS, Kinds, TargetPicker
 from bench.chaos.lasting_faults import LASTING_DISKS, LASTING_LINKS
-from bench.chaos.link_faults import Slow
+from bench.chaos.link_faults import SlowLinks
 from bench.chaos.member_faults import MEMBER_FAULTS
-from bench.chaos.proxy import Slowness
+from bench.chaos.proxy import LinkDelay
 
 _NEED_SHIM = ("full-disk", "power", "lasting-disks")
 _NO_SHIM = "it needs a C compiler (gcc or cc)"
 
 
-def _late(draw: Draw, delay_s: float) -> Slowness:
-    return Slowness(delay_s, jitter_s=delay_s, rng=draw.another_rng())
+def _late(draw: TargetPicker, delay_s: float) -> LinkDelay:
+    return LinkDelay(delay_s, jitter_s=delay_s, rng=draw.another_rng())
 
 
 def _of(table: Kinds, *names: str) -> Kinds:
@@ -36,11 +36,11 @@ GROUPS: dict[str, Kinds] = {
         *("refuse clients of a node", "cut requests to a node", "cut answers of a node"),
     ),
     "slow": {
-        "delay all links": lambda draw: Slow(draw.nodes, _late(draw, 0.04)),
-        "delay the links of a node": lambda draw: Slow([draw.one()], _late(draw, 0.1)),
-        "throttle all links": lambda draw: Slow(draw.nodes, Slowness(0.005, 0, 256 << 10)),
-        "throttle the links of a node": lambda draw: Slow(
-            [draw.one()], Slowness(0.005, 0, 64 << 10)
+        "delay all links": lambda draw: SlowLinks(draw.nodes, _late(draw, 0.04)),
+        "delay the links of a node": lambda draw: SlowLinks([draw.one()], _late(draw, 0.1)),
+        "throttle all links": lambda draw: SlowLinks(draw.nodes, LinkDelay(0.005, 0, 256 << 10)),
+        "throttle the links of a node": lambda draw: SlowLinks(
+            [draw.one()], LinkDelay(0.005, 0, 64 << 10)
         ),
     },
     "full-disk": DISK_FAULTS,

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Self
 
 from bench.chaos import inspection, launch
+from bench.chaos.client_access import ClientAccess
 from bench.chaos.clocks import Clocks
 from bench.chaos.network import Network, host_for
 from bench.chaos.power import PowerDisk
 from bench.chaos.proxy import HOST
-from bench.chaos.reach import Reach
 from bench.chaos.result import Check
 from bench.chaos.waiting import PATIENCE_S
 from bench.harness.cluster_view import Replica, ask, replicas_of
@@ -42,7 +42,7 @@ _POLL_S = 0.1
 
 
 @dataclass
-class Stop:
+class Downtime:
     """A node was surely stopped between these moments; `to` is infinite while it is."""
 
     since: float
@@ -73,7 +73,7 @@ class ChaosCluster(LocalCluster):
         self.network = Network()
         self.clocks = Clocks(own, ()) if has_clocks else None
         self.disks: dict[int, PowerDisk] = {}
-        self.stops: dict[int, list[Stop]] = {}
+        self.stops: dict[int, list[Downtime]] = {}
         self._shim, self._defect = shim, defect
         self._entrance_ports: dict[int, int] = {}
         self._awake: set[int] = set()
@@ -125,8 +125,8 @@ class ChaosCluster(LocalCluster):
         return ",".join(f"{HOST}:{self._entrance_ports[node]}" for node in self._founders)
 
     @property
-    def reach(self) -> Reach:
-        return Reach(self.endpoints)
+    def reach(self) -> ClientAccess:
+        return ClientAccess(self.endpoints)
 
     @property
     def data_directories(self) -> list[Path]:

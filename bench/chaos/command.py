@@ -13,6 +13,7 @@ from pathlib import Path
 import click
 
 from bench.chaos import catalog, hooks_faults, hooks_file
+from bench.chaos.client_access import ClientAccess
 from bench.chaos.cluster import NODES, PARTITIONS, ChaosCluster
 from bench.chaos.command_folder import claim
 from bench.chaos.command_process import run_apart
@@ -23,7 +24,6 @@ from bench.chaos.hooks_cluster import HookedCluster, Layout, Unfit, layout_of
 from bench.chaos.hooks_file import Hooks, HooksError
 from bench.chaos.loads.catalog import ABOUT, LOADS
 from bench.chaos.power import build_shim, find_compiler
-from bench.chaos.reach import Reach
 from bench.chaos.rounds import Settings as Schedule
 from flo import FloClient, UnauthorizedError
 from flo._rpc.endpoints import asks_for_tls
@@ -181,7 +181,7 @@ def _hooked(schedule: Schedule, groups: list[str], hooks: Hooks, settings: Setti
     namespace = f"chaos-{secrets.token_hex(6)}"
     layout = _layout(settings, hooks, namespace)
     tls = settings.credentials.tls or TlsFiles(None, None, None)
-    reach = Reach(
+    reach = ClientAccess(
         ",".join(layout.addresses.values()),
         namespace=namespace,
         key=settings.credentials.key,
@@ -231,7 +231,7 @@ def _layout(settings: Settings, hooks: Hooks, namespace: str) -> Layout:
     return found[0]
 
 
-def _access(settings: Settings, reach: Reach) -> list[str]:
+def _access(settings: Settings, reach: ClientAccess) -> list[str]:
     """The options that lead to the same cluster. A key itself must not get into a report."""
     files = {
         "--config": _absolute(settings.config_file),

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import click
 
-from bench.chaos.load import Scene
+from bench.chaos.load import LoadContext
 from bench.chaos.result import Round
 from flo._util.display import escaped
 from flo.cli.common import output
@@ -19,7 +19,7 @@ _ERASE = "\r\x1b[K"
 class Progress:
     """A terminal has one changing line; a pipe gets a line for each round."""
 
-    def __init__(self, scene: Scene, *, is_live: bool | None = None) -> None:
+    def __init__(self, scene: LoadContext, *, is_live: bool | None = None) -> None:
         self._scene = scene
         self._is_live = output.is_terminal("stderr") if is_live is None else is_live
         self._told = 0

@@ -16,6 +16,7 @@ from pathlib import Path
 import click
 
 from bench.chaos import report
+from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.command_folder import REPEAT_FILE, leave
 from bench.chaos.command_process import Interrupts
 from bench.chaos.command_progress import Progress
@@ -24,7 +25,6 @@ from bench.chaos.load import Load
 from bench.chaos.result import Check, Result, Status, verdict_of
 from bench.chaos.rounds import Settings
 from bench.chaos.run import CLUSTER, STATE_FILE, Run
-from bench.chaos.subject import Subject
 from flo import FloError
 from flo._version import full_version
 from flo.cli.common import output
@@ -44,7 +44,7 @@ class Plan:
 
     settings: Settings
     loads: Sequence[type[Load]]
-    subject: Callable[[Path], Subject]
+    subject: Callable[[Path], ClusterUnderTest]
     """Makes the cluster, with a directory of its own in the given one."""
     about: str
     """What is hurt, in a few words."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from bench.chaos import file_damage
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import key_in_each_partition
-from bench.chaos.faults import Draw, Ineffective, Kill, Kinds
+from bench.chaos.faults import Ineffective, Kill, Kinds, TargetPicker
 from bench.chaos.waiting import EXPECTED, eventually
 from flo._verify import verify_cluster
 
@@ -83,7 +83,7 @@ async def _write_to_each_partition(cluster: ChaosCluster) -> None:
     await eventually("each partition takes a write", is_written)
 
 
-def _drawn(kind: str, draw: Draw) -> DamageFile:
+def _drawn(kind: str, draw: TargetPicker) -> DamageFile:
     return DamageFile(draw.one(), kind, draw.another_rng())
 
 

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from cluster.assembly.status import build
 from cluster.control.topology import CONTROL
-from cluster.doors.client_answers import ClientAnswers
 from cluster.node import NodeCore
 from cluster.partition.replica import Replica
 from cluster.primitives.context import Context
@@ -20,6 +19,7 @@ from cluster.primitives.kv.operations import KV_OPERATIONS
 from cluster.primitives.queue import layouts, moves, rows
 from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.table import RULES
+from cluster.protocols.client_responses import ClientResponses
 from cluster.routing.calls import Call
 from cluster.routing.dispatch import Dispatcher
 from cluster.state.checksum import seal
@@ -151,7 +151,7 @@ async def _drop_last_deliveries(node: NodeCore, hand_over: Callable[..., Awaitab
 
 
 def _deliver_unless_stopping(
-    answers: ClientAnswers, deliver: Callable[..., object], *args: object
+    answers: ClientResponses, deliver: Callable[..., object], *args: object
 ) -> object:
     answer = deliver(answers, *args)
     is_dropped = answers._gateway.router in _stopping and delivers(answer)
@@ -183,7 +183,7 @@ PATCHES: dict[str, tuple[Patch, ...]] = {
     "skipped-dedup": (Patch(Sessions, "keep", _do_nothing),),
     "stranded-delivery": (
         Patch(NodeCore, "hand_over", _drop_last_deliveries),
-        Patch(ClientAnswers, "deliver", _deliver_unless_stopping),
+        Patch(ClientResponses, "deliver", _deliver_unless_stopping),
     ),
 }
 

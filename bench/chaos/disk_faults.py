@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import count, cycle
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.faults import Draw, Fault, Ineffective, until
+from bench.chaos.faults import Fault, Ineffective, TargetPicker, until
 from bench.chaos.waiting import EXPECTED
 from flo.wire.routing import partition_of
 
@@ -92,7 +92,7 @@ def key_in_each_partition(namespace: str, partitions: int, prefix: str) -> dict[
     return found
 
 
-DISK_FAULTS: dict[str, Callable[[Draw], Fault]] = {
+DISK_FAULTS: dict[str, Callable[[TargetPicker], Fault]] = {
     "fill the disk of a node": lambda draw: FullDisk([draw.one()], copies_on_write=True),
     "fill the disks of all": lambda draw: FullDisk(draw.nodes, copies_on_write=True),
     "let no file of a node grow": lambda draw: FullDisk([draw.one()], copies_on_write=False),

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.faults import Draw, Kinds, Terminate
+from bench.chaos.faults import Kinds, TargetPicker, Terminate
 from bench.chaos.proofs import PATIENCE_S, Ineffective, until
 from bench.chaos.proxy import HOST
 
@@ -126,7 +126,7 @@ class RollingRestart:
 
 
 @dataclass
-class Jump:
+class ClockJump:
     """The clocks of nodes and their engines jump, and later jump back to the right time."""
 
     nodes: Sequence[int]
@@ -152,7 +152,7 @@ class Jump:
             cluster.clocks.set(node, wrong_by_s)
 
 
-class Leap(Jump):
+class PermanentClockJump(ClockJump):
     """All clocks jump beyond every time that one has shown, and stay there.
 
     Without it, the partitions would go at half speed from the first jump to the end, and later
@@ -166,7 +166,7 @@ class Leap(Jump):
         cluster.clocks.right_s += self.by_s
 
 
-def _minutes(draw: Draw) -> int:
+def _minutes(draw: TargetPicker) -> int:
     return draw.another_rng().randint(60, 300)
 
 
@@ -175,11 +175,11 @@ ENGINE_FAULTS: Kinds = {
     "kill all engines": lambda draw: KillEngines(draw.nodes),
     "pause an engine": lambda draw: PauseEngine([draw.one()]),
     "restart all in turn": lambda draw: RollingRestart(draw.nodes),
-    "a clock an hour ahead": lambda draw: Jump([draw.one()], _HOUR_S),
-    "a clock an hour behind": lambda draw: Jump([draw.one()], -_HOUR_S),
-    "a clock minutes ahead": lambda draw: Jump([draw.one()], _minutes(draw)),
-    "a clock minutes behind": lambda draw: Jump([draw.one()], -_minutes(draw)),
-    "all clocks an hour ahead": lambda draw: Jump(draw.nodes, _HOUR_S),
-    "all clocks seconds behind": lambda draw: Jump(draw.nodes, -5),
-    LEAP: lambda draw: Leap(draw.nodes, _minutes(draw)),
+    "a clock an hour ahead": lambda draw: ClockJump([draw.one()], _HOUR_S),
+    "a clock an hour behind": lambda draw: ClockJump([draw.one()], -_HOUR_S),
+    "a clock minutes ahead": lambda draw: ClockJump([draw.one()], _minutes(draw)),
+    "a clock minutes behind": lambda draw: ClockJump([draw.one()], -_minutes(draw)),
+    "all clocks an hour ahead": lambda draw: ClockJump(draw.nodes, _HOUR_S),
+    "all clocks seconds behind": lambda draw: ClockJump(draw.nodes, -5),
+    LEAP: lambda draw: PermanentClockJump(draw.nodes, _minutes(draw)),
 }

@@ -12,9 +12,9 @@ from functools import partial
 from random import Random
 from typing import Any, Protocol
 
-from bench.chaos.cluster import ChaosCluster, Stop
-from bench.chaos.link_faults import Cut, CutClients, Isolate, RefuseClients, RefusePeers
-from bench.chaos.power import Loss
+from bench.chaos.cluster import ChaosCluster, Downtime
+from bench.chaos.link_faults import CutClients, CutLinks, Isolate, RefuseClients, RefusePeers
+from bench.chaos.power import LostWrites
 from bench.chaos.proofs import Ineffective as Ineffective
 from bench.chaos.proofs import until as until
 
@@ -35,12 +35,12 @@ class Fault(Protocol):
         ...
 
     async def inject(self, cluster: Any) -> None:  # noqa: ANN401
-        """`cluster` is the kind of `Subject` that the fault's catalog is made for."""
+        """`cluster` is the kind of `ClusterUnderTest` that the fault's catalog is made for."""
 
     async def heal(self, cluster: Any) -> None: ...  # noqa: ANN401
 
 
-class Draw:
+class TargetPicker:
     """Draws what a fault is about: often the node that leads most, else any."""
 
     def __init__(
@@ -78,7 +78,7 @@ class Draw:
         return [each for each in self.nodes if each != node]
 
 
-Kinds = dict[str, Callable[[Draw], Fault]]
+Kinds = dict[str, Callable[[TargetPicker], Fault]]
 """Faults by their names."""
 
 
@@ -114,7 +114,7 @@ class PowerCut:
 
     silenced: Sequence[int]
     rng: Random = field(repr=False)
-    losses: list[Loss] = field(default_factory=list[Loss])
+    losses: list[LostWrites] = field(default_factory=list[LostWrites])
 
     def __post_init__(self) -> None:
         self._kill = Kill(self.silenced)
@@ -170,7 +170,7 @@ class Pause:
         for node in self.silenced:
             cluster.signal(node, signal.SIGSTOP)
             await until(f"node {node} is stopped", partial(cluster.is_stopped, node))
-            cluster.stops[node].append(Stop(time.monotonic()))
+            cluster.stops[node].append(Downtime(time.monotonic()))
 
     async def heal(self, cluster: ChaosCluster) -> None:
         for node in self.silenced:
@@ -190,8 +190,8 @@ FAULTS: Kinds = {
     "isolate a node": lambda draw: Isolate(draw.one()),
     "mute a node": lambda draw: Isolate(draw.one(), hears=True),
     "deafen a node": lambda draw: Isolate(draw.one(), is_heard=True),
-    "cut a pair": lambda draw: Cut([pair := draw.two(), (pair[1], pair[0])]),
-    "cut one way of a pair": lambda draw: Cut([draw.two()]),
+    "cut a pair": lambda draw: CutLinks([pair := draw.two(), (pair[1], pair[0])]),
+    "cut one way of a pair": lambda draw: CutLinks([draw.two()]),
     "refuse peers of a node": lambda draw: RefusePeers([draw.one()]),
     "refuse clients of a node": lambda draw: RefuseClients([draw.nodes[0]]),
     "cut requests to a node": lambda draw: CutClients([draw.nodes[0]], answers=False),

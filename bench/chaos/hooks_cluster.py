@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple, TypedDict, cast
 
+from bench.chaos.client_access import ClientAccess
 from bench.chaos.clocks import Clocks
 from bench.chaos.faults import Ineffective
 from bench.chaos.hooks_file import HEALED_BY, Hooks
-from bench.chaos.reach import Reach
 from bench.chaos.result import Check
 from bench.chaos.rounds import TooLittle
 from bench.chaos.waiting import PATIENCE_S, eventually
@@ -44,7 +44,7 @@ class Peer(TypedDict):
     connected: bool
 
 
-class View(TypedDict):
+class StatusView(TypedDict):
     """What is used of a status document."""
 
     cluster_id: str
@@ -53,7 +53,7 @@ class View(TypedDict):
     partitions: list[Replica]
 
 
-class Hurt(NamedTuple):
+class FaultCommand(NamedTuple):
     """A command of the file that hurts, and whom."""
 
     name: str
@@ -106,18 +106,18 @@ async def layout_of(client: FloClient, hooks: Hooks, timeout_ms: float) -> Layou
 
 
 class HookedCluster:
-    """A `Subject`. Whatever `hurt` has begun is undone when the `async with` ends."""
+    """A `ClusterUnderTest`. Whatever `hurt` has begun is undone when the `async with` ends."""
 
     clocks: Clocks | None = None
     is_local = False
 
-    def __init__(self, directory: Path, hooks: Hooks, layout: Layout, reach: Reach) -> None:
+    def __init__(self, directory: Path, hooks: Hooks, layout: Layout, reach: ClientAccess) -> None:
         self.directory = directory
         self.partitions = layout.partitions
         self.reach = reach
         self.nodes = list(layout.addresses)
         self.data_directories: list[Path] = []
-        self.unhealed: list[Hurt] = []
+        self.unhealed: list[FaultCommand] = []
         self._hooks = hooks
         self._layout = layout
         self._client = reach.client(_CALL_MS)
@@ -142,12 +142,12 @@ class HookedCluster:
         finally:
             await healing
 
-    async def hurt(self, what: Hurt) -> None:
+    async def hurt(self, what: FaultCommand) -> None:
         """Raises Ineffective. A command that fails may have had an effect, so it is undone too."""
         self.unhealed.append(what)
         await self._finish(what, is_healing=False)
 
-    async def heal(self, what: Hurt) -> None:
+    async def heal(self, what: FaultCommand) -> None:
         """Raises Ineffective."""
         await self._finish(what, is_healing=True)
 
@@ -159,7 +159,7 @@ class HookedCluster:
             for name, node, peer in self.unhealed
         ]
 
-    async def view(self, node: int, partition: int | None = None) -> View | None:
+    async def view(self, node: int, partition: int | None = None) -> StatusView | None:
         """None if the node does not answer. With a partition, its row has a digest."""
         has_digest = partition is not None
         request = ClusterStatusRequest(partition, digest=has_digest)
@@ -170,11 +170,11 @@ class HookedCluster:
             )
         except FloError:
             return None
-        view = cast(View, json.loads(cast(ClusterStatus, answer).document))
+        view = cast(StatusView, json.loads(cast(ClusterStatus, answer).document))
         is_meant = (view["cluster_id"], view["node_id"]) == (self._layout.cluster_id, node)
         return view if is_meant else None
 
-    async def views(self, among: list[int], partition: int | None = None) -> dict[int, View]:
+    async def views(self, among: list[int], partition: int | None = None) -> dict[int, StatusView]:
         """Of those that answer."""
         found = await asyncio.gather(*(self.view(node, partition) for node in among))
         return {view["node_id"]: view for view in found if view is not None}
@@ -267,14 +267,14 @@ class HookedCluster:
             " could not be compared: stop the other clients of the cluster for the run"
         )
 
-    async def _finish(self, what: Hurt, *, is_healing: bool) -> None:
+    async def _finish(self, what: FaultCommand, *, is_healing: bool) -> None:
         """A command outlasts a cancellation: a remote one could take effect after its healing."""
         task = asyncio.create_task(self._execute(what, is_healing=is_healing))
         self._running.add(task)
         task.add_done_callback(self._running.discard)
         await asyncio.shield(task)
 
-    async def _execute(self, what: Hurt, *, is_healing: bool) -> None:
+    async def _execute(self, what: FaultCommand, *, is_healing: bool) -> None:
         name = HEALED_BY[what.name] if is_healing else what.name
         arguments = self._hooks.arguments(name, what.node, what.peer)
         try:

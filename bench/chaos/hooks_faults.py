@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from bench.chaos.faults import Draw, Fault, Ineffective, Kinds
-from bench.chaos.hooks_cluster import HookedCluster, Hurt
+from bench.chaos.faults import Fault, Ineffective, Kinds, TargetPicker
+from bench.chaos.hooks_cluster import FaultCommand, HookedCluster
 from bench.chaos.hooks_file import HEALED_BY
 from bench.chaos.waiting import eventually
 
@@ -21,10 +21,10 @@ _POLL_S = 0.05
 
 
 @dataclass
-class Hooked:
+class HookFault:
     """Commands that run at the same moment."""
 
-    hurts: Sequence[Hurt]
+    hurts: Sequence[FaultCommand]
     silenced: Sequence[int]
     majority: bool = True
 
@@ -44,7 +44,7 @@ class Hooked:
 
 
 @dataclass
-class Rolling:
+class RollingRestartFault:
     """Each node stops and starts, one after the other."""
 
     busy: Sequence[int]
@@ -53,15 +53,15 @@ class Rolling:
 
     async def inject(self, cluster: Any) -> None:  # noqa: ANN401
         for node in self.busy:
-            await _hurt(cluster, Hurt("stop", node))
-            await _heal(cluster, Hurt("stop", node))
+            await _hurt(cluster, FaultCommand("stop", node))
+            await _heal(cluster, FaultCommand("stop", node))
             await cluster.settle()
 
     async def heal(self, cluster: Any) -> None:  # noqa: ANN401
         pass
 
 
-async def _hurt(cluster: HookedCluster, what: Hurt) -> None:
+async def _hurt(cluster: HookedCluster, what: FaultCommand) -> None:
     usual_s = await _answers_in_s(cluster, what.node)
     if usual_s is None:
         raise Ineffective(f"node {what.node} did not answer even before {what.name}")
@@ -79,7 +79,7 @@ async def _hurt(cluster: HookedCluster, what: Hurt) -> None:
         seen.cancel()
 
 
-async def _heal(cluster: HookedCluster, what: Hurt) -> None:
+async def _heal(cluster: HookedCluster, what: FaultCommand) -> None:
     async def answers() -> bool:
         return await cluster.view(what.node) is not None
 
@@ -87,12 +87,12 @@ async def _heal(cluster: HookedCluster, what: Hurt) -> None:
     await eventually(f"node {what.node} answers after commands.{HEALED_BY[what.name]}", answers)
 
 
-async def _until_seen(cluster: HookedCluster, what: Hurt, usual_s: float) -> None:
+async def _until_seen(cluster: HookedCluster, what: FaultCommand, usual_s: float) -> None:
     while not await _is_seen(cluster, what, usual_s):
         await asyncio.sleep(_POLL_S)
 
 
-async def _is_seen(cluster: HookedCluster, what: Hurt, usual_s: float) -> bool:
+async def _is_seen(cluster: HookedCluster, what: FaultCommand, usual_s: float) -> bool:
     if what.name == "slow":
         now_s = await _answers_in_s(cluster, what.node)
         return now_s is not None and now_s >= usual_s + SLOWER_S
@@ -104,7 +104,7 @@ async def _is_seen(cluster: HookedCluster, what: Hurt, usual_s: float) -> bool:
     return bool(rows) and not any(row["connected"] for row in rows)
 
 
-def _unchanged(what: Hurt) -> str:
+def _unchanged(what: FaultCommand) -> str:
     node = f"node {what.node}"
     return {
         "slow": f"the answers of {node} are not {SLOWER_S * 1000:g} ms slower",
@@ -123,24 +123,24 @@ async def _answers_in_s(cluster: HookedCluster, node: int) -> float | None:
     return min(took_s, default=None)
 
 
-def _of_one(name: str, draw: Draw) -> Fault:
+def _of_one(name: str, draw: TargetPicker) -> Fault:
     node = draw.one()
-    return Hooked([Hurt(name, node)], [] if name == "slow" else [node])
+    return HookFault([FaultCommand(name, node)], [] if name == "slow" else [node])
 
 
-def _of_all(name: str, draw: Draw) -> Fault:
-    return Hooked([Hurt(name, node) for node in draw.nodes], draw.nodes, majority=False)
+def _of_all(name: str, draw: TargetPicker) -> Fault:
+    return HookFault([FaultCommand(name, node) for node in draw.nodes], draw.nodes, majority=False)
 
 
-def _of_pair(name: str, draw: Draw) -> Fault:
-    return Hooked([Hurt(name, *draw.two())], [])
+def _of_pair(name: str, draw: TargetPicker) -> Fault:
+    return HookFault([FaultCommand(name, *draw.two())], [])
 
 
-def _in_turn(_: str, draw: Draw) -> Fault:
-    return Rolling(draw.nodes)
+def _in_turn(_: str, draw: TargetPicker) -> Fault:
+    return RollingRestartFault(draw.nodes)
 
 
-_KINDS: tuple[tuple[str, str, str, Callable[[str, Draw], Fault]], ...] = (
+_KINDS: tuple[tuple[str, str, str, Callable[[str, TargetPicker], Fault]], ...] = (
     ("kill", "kill all", "kill", _of_all),
     ("kill", "kill a node", "kill", _of_one),
     ("freeze", "pause a node", "freeze", _of_one),

@@ -6,15 +6,15 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 
+from bench.chaos.client_access import ClientAccess
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import SlowSyncs
-from bench.chaos.faults import Draw, Fault, Kill, Kinds
+from bench.chaos.faults import Fault, Kill, Kinds, TargetPicker
 from bench.chaos.histories.liveness import bound_s
 from bench.chaos.inspection import status_of
-from bench.chaos.link_faults import Cut, Slow
+from bench.chaos.link_faults import CutLinks, SlowLinks
 from bench.chaos.probes import probing
-from bench.chaos.proxy import HOST, Slowness
-from bench.chaos.reach import Reach
+from bench.chaos.proxy import HOST, LinkDelay
 from bench.chaos.result import Phase
 from flo import FloClient
 
@@ -27,7 +27,7 @@ _TIMEOUT_MS = 30_000
 
 
 @dataclass
-class Lasting:
+class SustainedFault:
     """`inject` starts the conditions. `hold` keeps them for one phase with all nodes, and for
     another without the victim."""
 
@@ -47,12 +47,12 @@ class Lasting:
 
     async def inject(self, cluster: ChaosCluster) -> None:
         if self.round_trip_s:
-            await self._add(cluster, Slow(cluster.nodes, Slowness(self.round_trip_s / 2)))
+            await self._add(cluster, SlowLinks(cluster.nodes, LinkDelay(self.round_trip_s / 2)))
         if self.sync_s:
             await self._add(cluster, SlowSyncs(cluster.nodes, self.sync_s))
         if self.cut:
             one, other = self.cut
-            await self._add(cluster, Cut([(one, other), (other, one)]))
+            await self._add(cluster, CutLinks([(one, other), (other, one)]))
 
     async def hold(self, cluster: ChaosCluster, origin: float, phases: list[Phase]) -> None:
         """Appends each phase when it ends, with times that count from `origin`."""
@@ -103,18 +103,20 @@ async def _preferred_lead(cluster: ChaosCluster) -> bool:
 
 def _client(cluster: ChaosCluster, node: int) -> FloClient:
     """It reaches this node alone, which has to forward or relay its writes."""
-    reach = Reach(f"{HOST}:{cluster.network.client_links[node].port}")
+    reach = ClientAccess(f"{HOST}:{cluster.network.client_links[node].port}")
     return reach.client(_TIMEOUT_MS, only=reach.entrances[0])
 
 
-def _drawn(draw: Draw, round_trips_s: Sequence[float], syncs_s: Sequence[float]) -> Lasting:
+def _drawn(
+    draw: TargetPicker, round_trips_s: Sequence[float], syncs_s: Sequence[float]
+) -> SustainedFault:
     rng = draw.another_rng()
-    return Lasting(draw.nodes, draw.one(), rng.choice(round_trips_s), rng.choice(syncs_s))
+    return SustainedFault(draw.nodes, draw.one(), rng.choice(round_trips_s), rng.choice(syncs_s))
 
 
-def _cut(draw: Draw) -> Lasting:
+def _cut(draw: TargetPicker) -> SustainedFault:
     ends, victim = sorted(draw.two()), draw.one()
-    return Lasting(sorted({*ends, victim}), victim, cut=ends)
+    return SustainedFault(sorted({*ends, victim}), victim, cut=ends)
 
 
 LASTING_LINKS: Kinds = {

@@ -8,7 +8,7 @@ from functools import partial
 
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.proofs import Ineffective, until, within
-from bench.chaos.proxy import Direction, Link, Slowness
+from bench.chaos.proxy import Direction, Link, LinkDelay
 from bench.harness.cluster_view import replicas_of
 
 _CLIENTS_S = 2.0
@@ -20,7 +20,7 @@ Way = tuple[int, int]
 
 
 @dataclass
-class Cut:
+class CutLinks:
     """Ways between nodes let nothing through, without a word."""
 
     ways: Sequence[Way]
@@ -60,7 +60,7 @@ class Cut:
         )
 
 
-class Isolate(Cut):
+class Isolate(CutLinks):
     """Cuts a node off from all others, also from one that has joined since it was drawn."""
 
     def __init__(self, node: int, *, hears: bool = False, is_heard: bool = False) -> None:
@@ -76,11 +76,11 @@ class Isolate(Cut):
 
 
 @dataclass
-class Slow:
+class SlowLinks:
     """The ways between these nodes and all others are slow."""
 
     busy: Sequence[int]
-    slowness: Slowness
+    slowness: LinkDelay
     silenced: Sequence[int] = ()
     majority: bool = True
     _before: dict[Way, int] = field(default_factory=dict[Way, int])

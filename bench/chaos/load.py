@@ -6,17 +6,17 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import ClassVar
 
+from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.meter import Meter
 from bench.chaos.result import Check
 from bench.chaos.rounds import Rounds
-from bench.chaos.subject import Subject
 
 
 @dataclass
-class Scene:
+class LoadContext:
     """What the loads of a run share."""
 
-    cluster: Subject
+    cluster: ClusterUnderTest
     seed: int
     pace: float = 1.0
     """The part of its full rate that each load offers, as several share the machine."""
@@ -33,7 +33,7 @@ class Load(ABC):
 
     name: ClassVar[str]
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         self.scene = scene
         self.rng = Random(f"{scene.seed} {self.name}")
 

@@ -12,7 +12,7 @@ from bench.chaos.histories.liveness import Span
 _EVERY_S = 0.05
 
 
-class LostTime:
+class StallMeter:
     """Of each interval, the longer of two times is lost. One is the longest wait of a thread for a
     processor, in a node or in the harness. The other is how late the harness, which carries the
     links, ends a sleep and a sync of its own on the disk of the nodes."""

@@ -66,7 +66,7 @@ class LosesAll(Random):
 
 
 @dataclass(frozen=True)
-class Record:
+class JournalRecord:
     """One line of the journal. What `a` and `b` mean depends on the kind, as in `power_shim.c`."""
 
     kind: str
@@ -91,7 +91,7 @@ class Record:
 
 
 @dataclass
-class Loss:
+class LostWrites:
     """What one power cut did."""
 
     unsynced: int = 0
@@ -121,7 +121,7 @@ class PowerDisk:
         self._boot_id.write_text("first boot\n")
         self._lock = threading.Lock()
         self._read_to = 0
-        self._unsynced: defaultdict[int, list[Record]] = defaultdict(list)
+        self._unsynced: defaultdict[int, list[JournalRecord]] = defaultdict(list)
         """Of the journal up to `_read_to`, by the inode whose sync they wait for."""
         self._graves: set[str] = set()
 
@@ -204,9 +204,9 @@ class PowerDisk:
             if self._read_to >= mmap.PAGESIZE:
                 _punch_hole(self._journal, self._read_to - self._read_to % mmap.PAGESIZE)
 
-    def cut(self, rng: Random) -> Loss:
+    def cut(self, rng: Random) -> LostWrites:
         """The power fails, and comes back: with the process dead, undoes what was not synced."""
-        loss = Loss()
+        loss = LostWrites()
         if self._lies.exists():
             rng = LosesAll(rng.random())
         with self._lock:
@@ -240,7 +240,7 @@ class PowerDisk:
             for inode in record.synced_with:
                 unsynced[inode].append(record)
 
-    def _records(self) -> list[Record]:
+    def _records(self) -> list[JournalRecord]:
         """The changes that no sync covers, in their order."""
         found = {each.offset: each for records in self._unsynced.values() for each in records}
         return [found[offset] for offset in sorted(found)]
@@ -259,14 +259,14 @@ class PowerDisk:
         self._unsynced.clear()
         self._graves.clear()
 
-    def _undo_names(self, records: list[Record], rng: Random, loss: Loss) -> None:
+    def _undo_names(self, records: list[JournalRecord], rng: Random, loss: LostWrites) -> None:
         """The file system's journal keeps the order of such changes: some last ones are lost."""
         loss.unsynced += len(records)
         kept = rng.choice((0, rng.randint(0, len(records))))
         for each in reversed(records[kept:]):
             loss.undone_names += self._undo_name(each)
 
-    def _undo_name(self, record: Record) -> bool:
+    def _undo_name(self, record: JournalRecord) -> bool:
         """False when it never happened: the process was killed before."""
         paths = self._paths()
         folder = paths.get(record.a)
@@ -305,7 +305,7 @@ class PowerDisk:
         return found
 
 
-def read_journal(journal: Path, start: int = 0) -> Iterator[tuple[Record, int]]:
+def read_journal(journal: Path, start: int = 0) -> Iterator[tuple[JournalRecord, int]]:
     """Every whole record from `start` on, and where it ends. One that a killed process had begun
     is left out: its change was not made."""
     if journal.stat().st_size <= start:
@@ -325,7 +325,7 @@ def read_journal(journal: Path, start: int = 0) -> Iterator[tuple[Record, int]]:
         data_at = text_at + text_bytes
         if (end := data_at + data_bytes) <= limit:
             text = os.fsdecode(data[text_at:data_at]).split("/")
-            record = Record(kind.decode(), start + at, inode, a, b, text, data[data_at:end])
+            record = JournalRecord(kind.decode(), start + at, inode, a, b, text, data[data_at:end])
             yield record, start + end
 
 
@@ -345,7 +345,7 @@ def _inode(path: Path) -> int | None:
 
 
 def _undo_writes(
-    unsynced: dict[int, list[Record]], paths: dict[int, Path], rng: Random, loss: Loss
+    unsynced: dict[int, list[JournalRecord]], paths: dict[int, Path], rng: Random, loss: LostWrites
 ) -> None:
     lost = rng.choice(_LOST)
     for inode, records in unsynced.items():
@@ -366,7 +366,7 @@ def _undo_writes(
                 loss.undone_sectors += _undo_sectors(descriptor, records, lost, rng)
 
 
-def _undo_sectors(descriptor: int, records: list[Record], lost: float, rng: Random) -> int:
+def _undo_sectors(descriptor: int, records: list[JournalRecord], lost: float, rng: Random) -> int:
     """Each sector is lost or not by itself; so is what made the file longer."""
     drawn: dict[int, bool] = {}
 
@@ -387,7 +387,7 @@ def _undo_sectors(descriptor: int, records: list[Record], lost: float, rng: Rand
     return undone
 
 
-def _restore(descriptor: int, record: Record, is_lost: Callable[[int], bool]) -> int:
+def _restore(descriptor: int, record: JournalRecord, is_lost: Callable[[int], bool]) -> int:
     """Puts the lost sectors of a write back as they were; returns how many."""
     count = 0
     for start in range(0, len(record.data), _SECTOR):

@@ -10,7 +10,7 @@ from itertools import product
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import key_in_each_partition
 from bench.chaos.histories.liveness import Write, covered_s, measured
-from bench.chaos.lost_time import LostTime
+from bench.chaos.lost_time import StallMeter
 from bench.chaos.result import Phase
 from bench.chaos.waiting import EXPECTED, PATIENCE_S
 from flo import FloClient
@@ -25,7 +25,7 @@ class Probes:
         self._origin = origin
         self._keys = key_in_each_partition(cluster.reach.namespace, cluster.partitions, "probe")
         self._writes: list[Write] = []
-        self.lost = LostTime(cluster.directory, self.now_s)
+        self.lost = StallMeter(cluster.directory, self.now_s)
         self.began_s = self.ended_s = self.now_s()
 
     def now_s(self) -> float:

@@ -15,7 +15,7 @@ _UNDER_WAY_BYTES_MAX = 1 << 18
 
 
 @dataclass(frozen=True)
-class Slowness:
+class LinkDelay:
     """Bytes take `delay_s`, and up to `jitter_s` more. They keep their order."""
 
     delay_s: float
@@ -31,7 +31,7 @@ class Direction:
         self.passed = 0
         self.held = 0
         """Bytes that were sent into a cut, once for each connection."""
-        self.slowness: Slowness | None = None
+        self.slowness: LinkDelay | None = None
         self.delayed = 0
         """Bytes that `slowness` has kept waiting."""
         self._free_at = 0.0

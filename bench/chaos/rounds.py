@@ -13,14 +13,14 @@ from typing import Protocol, runtime_checkable
 
 from bench.chaos.catalog import GROUPS, LASTING, SECONDS
 from bench.chaos.cluster import ChaosCluster
+from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.deploy_faults import DEPLOY_FAULTS, Deploy, Fleet
-from bench.chaos.engine_faults import AHEAD, LEAP, Jump
-from bench.chaos.faults import FAULTS, Draw, Fault, Kinds, PowerCut
-from bench.chaos.lasting_faults import Lasting
-from bench.chaos.link_faults import Cut
-from bench.chaos.power import Loss
+from bench.chaos.engine_faults import AHEAD, LEAP, ClockJump
+from bench.chaos.faults import FAULTS, Fault, Kinds, PowerCut, TargetPicker
+from bench.chaos.lasting_faults import SustainedFault
+from bench.chaos.link_faults import CutLinks
+from bench.chaos.power import LostWrites
 from bench.chaos.result import Check, Round
-from bench.chaos.subject import Subject
 from bench.chaos.waiting import PATIENCE_S
 
 _POLL_S = 0.05
@@ -85,15 +85,15 @@ class Load(Protocol):
 
 
 @runtime_checkable
-class Watched(Protocol):
-    """A `Subject` that sees the processes of its nodes."""
+class MonitoredCluster(Protocol):
+    """A `ClusterUnderTest` that sees the processes of its nodes."""
 
     def check_alive(self) -> None:
         """Raises AssertionError if a node has ended by itself."""
 
 
 @dataclass(frozen=True)
-class Turn:
+class RoundPlan:
     """One round, as far as the seed fixes it."""
 
     names: list[str]
@@ -111,7 +111,7 @@ class Rounds:
     faults: Counter[str] = field(default_factory=Counter[str])
     replaced: Counter[int] = field(default_factory=Counter[int])
     """How often each partition's leader was seen to lose its place."""
-    lost: list[Loss] = field(default_factory=list[Loss])
+    lost: list[LostWrites] = field(default_factory=list[LostWrites])
     """With the power of each node."""
     spans: list[tuple[list[str], float, float]] = field(default_factory=list)
     """The faults of each round, when they began, and when calls succeeded again."""
@@ -155,7 +155,7 @@ class Rounds:
             raise TooLittle("no write was lost with the power")
 
 
-def schedule(settings: Settings) -> Iterator[Turn]:
+def schedule(settings: Settings) -> Iterator[RoundPlan]:
     """Cycles with every kind once, in random order. The first begins with the harshest kind of each
     group, so that a short run meets all groups."""
     rng, names = Random(settings.seed), settings.names
@@ -163,14 +163,14 @@ def schedule(settings: Settings) -> Iterator[Turn]:
     harshest = [kinds[0] for kinds in chosen if kinds]
     rest = list((Counter(names) - Counter(harshest)).elements())
 
-    def turn(name: str, *, is_harsh: bool = False) -> Turn:
+    def turn(name: str, *, is_harsh: bool = False) -> RoundPlan:
         if name in LASTING:
-            return Turn([name], 0.0, rng.getrandbits(64), is_harsh)
+            return RoundPlan([name], 0.0, rng.getrandbits(64), is_harsh)
         group = settings.group_of(name)
         seconds = [each for each in SECONDS if each in names and settings.group_of(each) != group]
         second = [rng.choice(seconds)] if rng.random() < settings.together and seconds else []
         lasts_s = settings.fault_s[1] if is_harsh else rng.uniform(*settings.fault_s)
-        return Turn([name, *second], lasts_s, rng.getrandbits(64), is_harsh)
+        return RoundPlan([name, *second], lasts_s, rng.getrandbits(64), is_harsh)
 
     # Deploys, backlogs and lasting conditions would take up most of a short run.
     first = rng.sample(harshest, len(harshest))
@@ -191,15 +191,15 @@ def schedule(settings: Settings) -> Iterator[Turn]:
 
 
 async def run_faults(
-    cluster: Subject, load: Load, settings: Settings, rounds: Rounds, say: Say
+    cluster: ClusterUnderTest, load: Load, settings: Settings, rounds: Rounds, say: Say
 ) -> None:
     """Injects and heals, until there were enough. After each round the cluster must settle, and
     calls must succeed again. A node that ends by itself ends it at once."""
-    hurting = asyncio.create_task(_Hurting(cluster, load, settings, rounds, say).go())
+    hurting = asyncio.create_task(_FaultInjector(cluster, load, settings, rounds, say).go())
     try:
         while not hurting.done():
             await asyncio.wait((hurting,), timeout=_WATCH_S)
-            if isinstance(cluster, Watched):
+            if isinstance(cluster, MonitoredCluster):
                 cluster.check_alive()
         hurting.result()
     finally:
@@ -208,8 +208,8 @@ async def run_faults(
 
 
 @dataclass
-class _Hurting:
-    cluster: Subject
+class _FaultInjector:
+    cluster: ClusterUnderTest
     load: Load
     settings: Settings
     rounds: Rounds
@@ -226,7 +226,7 @@ class _Hurting:
             for after in self.rounds.after_fault:
                 await after()
 
-    async def _round(self, turn: Turn) -> None:
+    async def _round(self, turn: RoundPlan) -> None:
         cluster, rounds = self.cluster, self.rounds
         leaders = await cluster.leaders(cluster.nodes)
         for warn in rounds.before_fault:
@@ -245,7 +245,7 @@ class _Hurting:
             record.nodes = _hit(faults)
             said = " + ".join(f"{name} ({_named(_hit([each]))})" for name, each in chosen.items())
             self.say(f"{record.began_s:6.1f} s  {said}")
-        if isinstance(faults[0], Lasting):
+        if isinstance(faults[0], SustainedFault):
             assert isinstance(cluster, ChaosCluster)
             await faults[0].hold(cluster, rounds.began, record.phases)
         ends = time.monotonic() + turn.lasts_s
@@ -267,7 +267,7 @@ class _Hurting:
         await self.load.more()
         rounds.spans.append((list(chosen), since, time.monotonic()))
 
-    def _draw(self, turn: Turn, leaders: dict[int, int]) -> dict[str, Fault]:
+    def _draw(self, turn: RoundPlan, leaders: dict[int, int]) -> dict[str, Fault]:
         """A second fault hits another node than the first, and is left out if there is none."""
         leads, rng = Counter(leaders.values()), Random(turn.seed)
         nodes = sorted(self.cluster.nodes, key=lambda node: (-leads[node], node))
@@ -276,7 +276,7 @@ class _Hurting:
         for name in turn.names:
             if not busy.issuperset(nodes):
                 make = self.settings.groups[self.settings.group_of(name)][name]
-                fault = chosen[name] = make(Draw(rng, nodes, busy, is_harsh=turn.is_harsh))
+                fault = chosen[name] = make(TargetPicker(rng, nodes, busy, is_harsh=turn.is_harsh))
                 busy.update(fault.busy)
                 if isinstance(fault, Deploy):
                     fault.fleet = self.rounds.fleet
@@ -287,7 +287,7 @@ class _Hurting:
 
 
 def _hit(faults: Sequence[Fault]) -> list[int]:
-    hit = (each.nodes if isinstance(each, Jump) else each.busy for each in faults)
+    hit = (each.nodes if isinstance(each, ClockJump) else each.busy for each in faults)
     return sorted({node for nodes in hit for node in nodes})
 
 
@@ -303,16 +303,16 @@ def _named(nodes: Sequence[int]) -> str:
 
 def _has_majority(faults: Sequence[Fault]) -> bool:
     """In every partition. Any two nodes may hold two of the three replicas of one."""
-    grave = [each for each in faults if each.silenced or isinstance(each, Cut)]
+    grave = [each for each in faults if each.silenced or isinstance(each, CutLinks)]
     return len(grave) <= 1 and all(each.majority for each in faults)
 
 
 def _must_go_on(faults: Sequence[Fault]) -> bool:
     """Whether calls must succeed before the healing. Schedules rest while a clock is behind."""
-    return len(faults) == 1 and faults[0].majority and not isinstance(faults[0], Jump)
+    return len(faults) == 1 and faults[0].majority and not isinstance(faults[0], ClockJump)
 
 
-async def wait_for_leaders(cluster: Subject, among: list[int]) -> None:
+async def wait_for_leaders(cluster: ClusterUnderTest, among: list[int]) -> None:
     """Returns when every partition is led by one of these nodes."""
     deadline = time.monotonic() + PATIENCE_S
     while len(await cluster.leaders(among)) < cluster.partitions:

@@ -6,16 +6,16 @@ import traceback
 from collections.abc import Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 
+from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.deploy_faults import DEPLOY_FAULTS
 from bench.chaos.faults import Ineffective
 from bench.chaos.histories import liveness
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.linearizable import Undecided
-from bench.chaos.load import Load, Scene
+from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.writes import Writes
 from bench.chaos.result import Check, Result, Status, verdict_of
 from bench.chaos.rounds import Say, Settings, TooLittle, run_faults
-from bench.chaos.subject import Subject
 from flo import FloError
 
 CLUSTER = "cluster"
@@ -28,9 +28,13 @@ class Run:
     """`go` fills in the result. Setting `scene.rounds.is_over` makes the present fault the last."""
 
     def __init__(
-        self, cluster: Subject, loads: Sequence[type[Load]], settings: Settings, result: Result
+        self,
+        cluster: ClusterUnderTest,
+        loads: Sequence[type[Load]],
+        settings: Settings,
+        result: Result,
     ) -> None:
-        self.scene = Scene(cluster, settings.seed, pace=min(1.0, 2 / max(1, len(loads))))
+        self.scene = LoadContext(cluster, settings.seed, pace=min(1.0, 2 / max(1, len(loads))))
         self.scene.has_deploys = not DEPLOY_FAULTS.keys().isdisjoint(settings.names)
         self.result = result
         self._kinds: list[type[Load]] = [Writes, *loads]

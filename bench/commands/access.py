@@ -15,7 +15,7 @@ from bench.commands.options import (
 from bench.commands.peers import complain, turn_options
 from bench.load.window import Window
 from bench.scenarios.access import check_costs, systems
-from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
+from bench.scenarios.peer_comparison import Case, ComparisonPlan, run_beside
 
 _CALLS = 100_000
 _OUTSTANDING = 64
@@ -42,7 +42,7 @@ def access(
     """Measure the checks of a key, and puts with and without TLS between nodes. About a minute."""
     window = window_of(seconds, count, warmup)
     cases = (Case("put", _OUTSTANDING),)
-    plan = BesidePlan(
+    plan = ComparisonPlan(
         systems(setting), cases, value_bytes, repetitions, window, directory, turn, retries
     )
     with told_in_a_sentence():

@@ -7,7 +7,7 @@ from tempfile import TemporaryDirectory
 import click
 import uvloop
 
-from bench.backup import loaded, sizes
+from bench.backup import sizes, under_load
 from bench.backup.plan import BackupPlan
 from bench.commands.measurement import measurement
 from bench.commands.options import (
@@ -93,7 +93,7 @@ def backup(
     all.
     """
     plan = BackupPlan(keys, value_bytes, rate, repetitions, window, cuts, repartition)
-    tables = Tables(sizes.steps_of(plan) + loaded.steps_of(plan))
+    tables = Tables(sizes.steps_of(plan) + under_load.steps_of(plan))
     with told_in_a_sentence(), TemporaryDirectory(prefix="flo-bench-", dir=directory) as scratch:
         cluster = MeasuredCluster(_NODES, _PARTITIONS, Path(scratch), settings=setting, keep=True)
         # Not `with`, which promises to keep the directory after an error: it may have gigabytes.
@@ -119,7 +119,7 @@ async def _measure(
         async with limit:
             await wait_until_settled(cluster)
             puts = await sizes.measure_sizes(cluster, plan, tables)
-            await loaded.measure_loaded(cluster, plan, puts, tables)
+            await under_load.measure_loaded(cluster, plan, puts, tables)
     except TimeoutError:
         if not limit.expired():
             raise RuntimeError("a node does not answer") from None

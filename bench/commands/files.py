@@ -16,7 +16,7 @@ from bench.scenarios.results import ResultsError, load
 
 if TYPE_CHECKING:
     from bench.scaling.points import Point
-    from bench.scenarios.endurance import Second
+    from bench.scenarios.endurance import ClusterSample
 
 _READ = '{"header", "rows"}, in the files that it reads'
 _RESULTS = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -62,7 +62,7 @@ def plot(files: tuple[Path, ...], out: Path, *, ratios: bool) -> None:
         if ratios:
             draw_ratios([(path.stem, rows_of(results, path)) for path, results in loaded], out)
         elif len(loaded) == 1 and loaded[0][1]["header"]["command"] == "endurance":
-            draw(cast("list[Second]", loaded[0][1]["rows"]), out)
+            draw(cast("list[ClusterSample]", loaded[0][1]["rows"]), out)
         elif len(loaded) == 1 and loaded[0][1]["header"]["command"] == "scaling":
             draw_points(cast("list[Point]", loaded[0][1]["rows"]), out)
         else:

@@ -21,7 +21,7 @@ from bench.commands.peers import complain, turn_options
 from bench.load.window import Window
 from bench.scenarios.flo_peer import flo
 from bench.scenarios.http_load import OPERATIONS, over_http
-from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
+from bench.scenarios.peer_comparison import Case, ComparisonPlan, run_beside
 
 _CONNECTIONS_MAX = 768
 """What three nodes take from one address."""
@@ -61,6 +61,8 @@ def http(
     )
     cases = tuple(Case(*each) for each in product(OPERATIONS, outstanding))
     window = window_of(seconds, count, warmup)
-    plan = BesidePlan(systems, cases, value_bytes, repetitions, window, directory, turn, retries)
+    plan = ComparisonPlan(
+        systems, cases, value_bytes, repetitions, window, directory, turn, retries
+    )
     with told_in_a_sentence():
         run_beside(plan, complain, partial(keep, json))

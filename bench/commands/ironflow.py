@@ -5,7 +5,7 @@ from typing import Unpack
 
 import click
 
-from bench.commands.contests import Given, contest_options, hold_contest
+from bench.commands.comparisons import ComparisonOptions, contest_options, hold_contest
 from bench.commands.measurement import measurement
 from bench.load.window import Window
 from bench.runs import systems
@@ -16,7 +16,7 @@ SYSTEMS = {"flo": systems.SYSTEMS["flo"]._replace(module="bench.scenarios.ironfl
 
 @measurement("ironflow", "--workloads sync")
 @contest_options(SYSTEMS, ("first", "sync", "five"), Window(3.0, 2.0))
-def ironflow(**given: Unpack[Given]) -> None:
+def ironflow(**given: Unpack[ComparisonOptions]) -> None:
     """Measure events and functions through Ironflow's official SDK.
 
     \b

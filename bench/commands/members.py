@@ -31,7 +31,7 @@ from bench.scenarios.timeline import Outcome, draw_outcome, is_sound, outcome_ta
 _C = TypeVar("_C", bound=Callable[..., object])
 
 
-class _Given(TypedDict):
+class _Options(TypedDict):
     """The values of `_options`."""
 
     rate: int
@@ -80,7 +80,7 @@ def _options(pause: str) -> Callable[[_C], _C]:
 
 @measurement("members", "--rate 1000 --keys 10000")
 @_options("Seconds for which a killed node is away.")
-def members(**given: Unpack[_Given]) -> None:
+def members(**given: Unpack[_Options]) -> None:
     """Go from 3 to 5 to 3 nodes under load.
 
     Two nodes join, then two of the initial nodes are removed. During each change a node is killed
@@ -106,7 +106,7 @@ def members(**given: Unpack[_Given]) -> None:
     " before the load begins.",
 )
 @_options("Seconds from one node's readiness to the stop of the next.")
-def rolling(*, former: str | None, founded_by: str | None, **given: Unpack[_Given]) -> None:
+def rolling(*, former: str | None, founded_by: str | None, **given: Unpack[_Options]) -> None:
     """Restart or upgrade node by node, under load.
 
     Each of three nodes gets SIGTERM and starts again; the next one follows when /ready says so. An
@@ -125,13 +125,13 @@ def rolling(*, former: str | None, founded_by: str | None, **given: Unpack[_Give
             _report(uvloop.run(run_rolling(cluster, _plan(given), before)), name, given)
 
 
-def _plan(given: _Given) -> LoadPlan:
+def _plan(given: _Options) -> LoadPlan:
     return LoadPlan(
         given["keys"], given["value_bytes"], given["rate"], given["window"], given["pause"]
     )
 
 
-def _cluster(given: _Given) -> MeasuredCluster:
+def _cluster(given: _Options) -> MeasuredCluster:
     return MeasuredCluster(
         FOUNDERS, given["partitions"], given["directory"], settings=given["setting"]
     )
@@ -144,7 +144,7 @@ def _program(option: str, name: str | None, directory: Path) -> Program | None:
         raise click.BadParameter(str(error), param_hint=option) from error
 
 
-def _report(outcome: Outcome, name: str, given: _Given) -> None:
+def _report(outcome: Outcome, name: str, given: _Options) -> None:
     """Call it while the cluster exists: after an error its logs and data are kept."""
     keep(given["json"], [outcome])
     table = outcome_table(outcome)

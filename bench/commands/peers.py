@@ -29,7 +29,7 @@ from bench.commands.options import (
 from bench.harness.releases import NoSuchProgramError, find_program
 from bench.peers import PEERS, Peer
 from bench.scenarios.flo_peer import OPERATIONS, flo
-from bench.scenarios.peer_comparison import TURN_S, BesidePlan, Case, run_beside
+from bench.scenarios.peer_comparison import TURN_S, Case, ComparisonPlan, run_beside
 
 _C = TypeVar("_C", bound=Callable[..., object])
 
@@ -139,7 +139,7 @@ def peers(
             present.append(replace(ours, name="flo-peer", about="the same"))
         if not present:
             complain("none of these systems is installed, so Flo is measured alone")
-        plan = BesidePlan(
+        plan = ComparisonPlan(
             (ours, *present), cases, value_bytes, repetitions, window, directory, turn, retries
         )
         run_beside(plan, complain, partial(keep, json))

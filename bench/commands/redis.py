@@ -24,7 +24,7 @@ from bench.resp.cross_check import cross_check
 from bench.resp.failover import CLIENTS, measure
 from bench.resp.load import OPERATIONS, PIPELINE
 from bench.resp.systems import systems as all_systems
-from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
+from bench.scenarios.peer_comparison import Case, ComparisonPlan, run_beside
 
 _CONNECTIONS_MAX = 1_000
 """Below the usual limit of open files."""
@@ -88,7 +88,9 @@ def redis(
     wanted = [each for name, each in all_systems(setting).items() if name in ("flo", *systems)]
     present = tuple(filter(is_installed, wanted))
     window = window_of(seconds, count, warmup)
-    plan = BesidePlan(present, cases, value_bytes, repetitions, window, directory, turn, retries)
+    plan = ComparisonPlan(
+        present, cases, value_bytes, repetitions, window, directory, turn, retries
+    )
     with told_in_a_sentence():
         rows = run_beside(plan, complain, partial(keep, json))
         try:

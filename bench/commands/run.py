@@ -24,7 +24,7 @@ from bench.commands.options import (
 )
 from bench.harness.existing_cluster import UsersCluster
 from bench.load.rows import Clients, Row
-from bench.load.workloads import ON_KEYS, WORKLOADS, Measurable
+from bench.load.workloads import ON_KEYS, WORKLOADS, MeasurableCluster
 from bench.scenarios.plot_rows import draw_rows
 from bench.scenarios.runner import RunPlan, run_plan
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -140,7 +140,9 @@ def run(
         draw_rows([("", rows)], plot)
 
 
-def _measure(cluster: Measurable, plan: RunPlan, json: Path | None, **found: object) -> list[Row]:
+def _measure(
+    cluster: MeasurableCluster, plan: RunPlan, json: Path | None, **found: object
+) -> list[Row]:
     rows: list[Row] = []
 
     def complete(row: Row) -> None:

@@ -5,19 +5,19 @@ from typing import Unpack
 
 import click
 
-from bench.commands.contests import Given, contest_options, hold_contest
+from bench.commands.comparisons import ComparisonOptions, contest_options, hold_contest
 from bench.commands.measurement import measurement
 from bench.commands.options import Seconds, cluster_of, cluster_options, keep, seconds_option
 from bench.load.window import Window
-from bench.runs.contest import WORKLOADS
-from bench.runs.finding import FAILING_EVERY, run_finding
+from bench.runs.comparison import WORKLOADS
+from bench.runs.run_search import FAILING_EVERY, run_finding
 from bench.runs.sleepers import run_sleepers
 from bench.runs.systems import SYSTEMS
 
 
 @measurement("runs", "--systems flo,celery --workloads job")
 @contest_options(SYSTEMS, WORKLOADS, Window(3.0, 1.5))
-def runs(**given: Unpack[Given]) -> None:
+def runs(**given: Unpack[ComparisonOptions]) -> None:
     """Measure jobs and functions beside Celery and DBOS.
 
     These are installed from PyPI, apart, the first time. Celery needs redis-server on the PATH,

@@ -23,10 +23,10 @@ from bench.commands.options import (
 )
 from bench.load.window import Window
 from bench.scaling.dimensions import DIMENSIONS, NODES_PARTITIONS
-from bench.scaling.lab import Lab, ScalingPlan
 from bench.scaling.page import MODEL, mark, model_rows, model_text, table
 from bench.scaling.picture import draw_points
 from bench.scaling.points import Point, title
+from bench.scaling.runner import ScalingPlan, ScalingRunner
 from bench.scenarios.report import write_between_marks
 
 _C = TypeVar("_C", bound=Callable[..., object])
@@ -141,7 +141,7 @@ def scaling(
 
 
 async def _measure(plan: ScalingPlan, complete: Callable[[Point], object]) -> None:
-    lab = Lab(plan, complete)
+    lab = ScalingRunner(plan, complete)
     try:
         for name, points in plan.points.items():
             await DIMENSIONS[name].measure(lab, points)

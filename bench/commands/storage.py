@@ -25,14 +25,14 @@ from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.releases import NoSuchProgramError, Program, find_program
 from bench.harness.tables import Tables
 from bench.storage.cgroups import memory_limits, own_cgroup
-from bench.storage.lab import Lab, StoragePlan
+from bench.storage.environment import StorageBench, StoragePlan
 from bench.storage.memory import MEMORY_ROWS
 from bench.storage.nodes import MB
 from bench.storage.rows import ROWS
 from flo import FloError
 
 _C = TypeVar("_C", bound=Callable[..., object])
-_Steps = Mapping[str, Callable[[Lab], Awaitable[None]]]
+_Steps = Mapping[str, Callable[[StorageBench], Awaitable[None]]]
 
 _NODES, _PARTITIONS = 3, 8
 _REPLAY_PARTITIONS, _REPLAY_MB = 64, 100
@@ -116,7 +116,7 @@ def storage(
     plan = StoragePlan(mb, hot_mb, away_mb, seconds, rest, repetitions)
     runs: list[tuple[int, StoragePlan, _Steps]] = []
     if shared := {name: row for name, row in _ROWS.items() if name in rows and name != "replay"}:
-        runs.append((_PARTITIONS, plan, {"fill": Lab.fill, **shared}))
+        runs.append((_PARTITIONS, plan, {"fill": StorageBench.fill, **shared}))
     if "replay" in rows:
         small = replace(plan, mb=min(mb, _REPLAY_MB))
         runs.append((_REPLAY_PARTITIONS, small, {"replay": ROWS["replay"]}))
@@ -133,7 +133,7 @@ def storage(
                 if program is not None:
                     cluster.programs = dict.fromkeys(cluster.client_ports, program)
                 tables.say(f"nodes: {_NODES}, partitions: {partitions}, values: {own.mb:,} MB")
-                _run(Lab(cluster, own, tables), steps)
+                _run(StorageBench(cluster, own, tables), steps)
         finally:
             tables.progress.clear()
             if tables.rows:
@@ -167,7 +167,7 @@ def _check_space(scratch: Path, mb: int) -> None:
         )
 
 
-def _run(lab: Lab, steps: _Steps) -> None:
+def _run(lab: StorageBench, steps: _Steps) -> None:
     async def measure() -> None:
         for name, step in steps.items():
             await lab.measure(name, step)

@@ -6,7 +6,7 @@ from typing import Unpack
 import click
 import uvloop
 
-from bench.commands.contests import Given, contest_options, hold_contest
+from bench.commands.comparisons import ComparisonOptions, contest_options, hold_contest
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     Seconds,
@@ -27,7 +27,7 @@ _PARTS = ("waiting", "deploys")
 
 @measurement("workflows", "--systems flo --workloads steps")
 @contest_options(SYSTEMS, WORKLOADS, Window(2.0, 1.0))
-def workflows(**given: Unpack[Given]) -> None:
+def workflows(**given: Unpack[ComparisonOptions]) -> None:
     """Measure workflow steps and events beside DBOS, Temporal and Restate.
 
     \b

@@ -18,7 +18,7 @@ RESTORED = 4
 POLL_S = 0.1
 
 _PRELOADED = (
-    *(child.__name__, "cluster.engine.host.inline", "cluster.doors.local_channel"),
+    *(child.__name__, "cluster.engine.host.inline", "cluster.protocols.local_channel"),
     *("cluster.restore.restoring", "flo.cli.backup.commands", "flo.cli.backup.restore"),
     *("flo.cli.cluster.commands", "cluster.restore.verifying", "encodings.idna", "_strptime"),
     *("cryptography.x509", "cryptography.hazmat.backends.openssl.backend", "lmdb._envid"),

@@ -9,8 +9,8 @@ from typing import NotRequired, Self, TypedDict, cast
 
 import click
 
-from bench.load.connector import Entrance
-from bench.load.frames import Space
+from bench.load.connector import ConnectOptions
+from bench.load.frames import DataLocation
 from bench.load.operations import GROUP
 from flo import FloClient, QueueListOptions, StreamListOptions
 from flo._rpc.endpoints import parse_endpoints
@@ -44,8 +44,8 @@ class _Status(TypedDict):
 
 
 class UsersCluster:
-    """Implements `Measurable`; a context manager. If the cluster refuses or cannot be reached, it
-    prints the error and exits, as other commands do."""
+    """Implements `MeasurableCluster`; a context manager. If the cluster refuses or cannot be
+    reached, it prints the error and exits, as other commands do."""
 
     def __init__(self, settings: Settings, *, needs_admin: bool) -> None:
         """`needs_admin`: whether queues or streams will be made, which only that right deletes."""
@@ -54,9 +54,9 @@ class UsersCluster:
         self._settings = replace(settings, namespace=namespace)
         self._needs_admin = needs_admin
         self._prefix = f"bench-{secrets.token_hex(4)}-"
-        self.space = Space(namespace.encode(), self._prefix.encode())
+        self.space = DataLocation(namespace.encode(), self._prefix.encode())
         credentials = settings.credentials
-        self.entrance = Entrance(
+        self.entrance = ConnectOptions(
             None if credentials.tls is None else credentials.tls.context(),
             credentials.key,
             credentials.must_stay,

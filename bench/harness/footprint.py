@@ -28,7 +28,7 @@ def memory_of(pid: int) -> Memory:
     return Memory(private / 1024, kib["Anonymous"] / 1024)
 
 
-class Resident(NamedTuple):
+class ResidentMemory(NamedTuple):
     """Resident memory in MiB."""
 
     anonymous: float = 0.0
@@ -38,17 +38,17 @@ class Resident(NamedTuple):
     """Of both together, since the process began."""
 
 
-def resident_of(pid: int) -> Resident:
+def resident_of(pid: int) -> ResidentMemory:
     """Zeros for a process that has ended. Unlike `memory_of` it walks no page tables, so frequent
     calls do not delay the process."""
     try:
         lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     except OSError:
-        return Resident()
+        return ResidentMemory()
     mib = {line.split(":")[0]: int(line.split()[1]) / 1024 for line in lines if line[-3:] == " kB"}
     if "VmHWM" not in mib:
-        return Resident()
-    return Resident(mib["RssAnon"], mib["RssFile"] + mib["RssShmem"], mib["VmHWM"])
+        return ResidentMemory()
+    return ResidentMemory(mib["RssAnon"], mib["RssFile"] + mib["RssShmem"], mib["VmHWM"])
 
 
 def disk_mb(data_dir: Path) -> dict[str, float]:

@@ -143,7 +143,7 @@ class Servers:
         return self.directory / f"{label}.log"
 
 
-class Family:
+class ProcessTree:
     """Some processes with the descendants that they have now. No method searches /proc again."""
 
     def __init__(self, roots: list[int]) -> None:

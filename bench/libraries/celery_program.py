@@ -9,7 +9,7 @@ _VISIBILITY_S = 3 * program.DUE_EVERY_S
 _PROCESSES = 2
 
 
-def main(given: program.Assignment) -> None:
+def main(given: program.ProgramArguments) -> None:
     broker = ";".join(f"sentinel://127.0.0.1:{port}" for port in given.sentinels)
     app = import_module("celery").Celery(broker=broker)
     app.conf.update(

@@ -21,7 +21,7 @@ DUE_EVERY_S = 10
 _RETRY_S = 0.1
 
 
-class Assignment(NamedTuple):
+class ProgramArguments(NamedTuple):
     role: str
     """"add" adds the jobs from `first` to `end`, "work" runs jobs, "stall" takes up to `end` jobs
     and never finishes one."""
@@ -33,8 +33,8 @@ class Assignment(NamedTuple):
     schedules: bool = False
 
 
-def assignment() -> Assignment:
-    return Assignment(**json.loads(sys.argv[1]))
+def assignment() -> ProgramArguments:
+    return ProgramArguments(**json.loads(sys.argv[1]))
 
 
 def record(what: str, job: int) -> None:
@@ -53,7 +53,7 @@ def run(job: int) -> None:
     record("done", job)
 
 
-def add_jobs(given: Assignment, add: Callable[[int, float | None], object]) -> None:
+def add_jobs(given: ProgramArguments, add: Callable[[int, float | None], object]) -> None:
     """Calls `add` with each job and its due time, and again after an error."""
     for job in range(given.first, given.end):
         while job - given.first - count_of(Path("done")) > given.backlog:

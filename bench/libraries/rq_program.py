@@ -17,7 +17,7 @@ def run(job: int) -> None:
     program.run(job)
 
 
-def main(given: program.Assignment) -> None:
+def main(given: program.ProgramArguments) -> None:
     rq = import_module("rq")
     sentinel = import_module("redis").Sentinel([("127.0.0.1", port) for port in given.sentinels])
     queue = rq.Queue(connection=sentinel.master_for(program.MASTER, socket_timeout=None))

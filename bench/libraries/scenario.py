@@ -13,7 +13,7 @@ from bench.harness.isolated_env import installed, installed_from_npm
 from bench.harness.servers import Servers
 from bench.harness.tables import Row
 from bench.libraries import celery_program, rq_program
-from bench.libraries.program import Assignment, count_of
+from bench.libraries.program import ProgramArguments, count_of
 from bench.libraries.systems import System
 
 NAMES = ("celery", "rq", "bullmq")
@@ -80,8 +80,10 @@ class Scenario:
         began = time.monotonic()
         self._workers = [f"work-{n}" for n in range(_WORKERS)]
         for label in self._workers:
-            self._start(label, Assignment("work", self._system.sentinels))
-        flow = Assignment("add", self._system.sentinels, stalled, jobs, jobs // 4, schedules=True)
+            self._start(label, ProgramArguments("work", self._system.sentinels))
+        flow = ProgramArguments(
+            "add", self._system.sentinels, stalled, jobs, jobs // 4, schedules=True
+        )
         self._start("add", flow)
         self._require("work-0", lambda: self._count("done") >= jobs // 3)
         self._system.kill_master()
@@ -96,18 +98,20 @@ class Scenario:
         }
 
     def _stall(self, jobs: int) -> None:
-        self._start("add", Assignment("add", self._system.sentinels, end=jobs, backlog=jobs))
+        self._start("add", ProgramArguments("add", self._system.sentinels, end=jobs, backlog=jobs))
         self._require("add", lambda: self._count("accepted") == jobs)
         self._programs.finish("add")
         # Its own `Servers` ends it with its children.
         with Servers("stalling", self._programs.directory) as stalling:
             (stalling.directory / "taken").symlink_to(self._programs.directory / "taken")
-            given = json.dumps(Assignment("stall", self._system.sentinels, end=jobs)._asdict())
+            given = json.dumps(
+                ProgramArguments("stall", self._system.sentinels, end=jobs)._asdict()
+            )
             stalling.start("stall", *self._library.command, given)
             if not self._wait(lambda: self._count("taken") >= jobs):
                 raise RuntimeError(f"a worker takes no jobs: {stalling.log_tail('stall')}")
 
-    def _start(self, label: str, given: Assignment) -> None:
+    def _start(self, label: str, given: ProgramArguments) -> None:
         self._programs.start(label, *self._library.command, json.dumps(given._asdict()))
 
     def _require(self, label: str, is_met: Callable[[], bool]) -> None:
@@ -127,7 +131,7 @@ class Scenario:
                 return False
             for label in filter(self._programs.has_ended, self._workers):
                 self._restarts += 1
-                self._start(label, Assignment("work", self._system.sentinels))
+                self._start(label, ProgramArguments("work", self._system.sentinels))
             time.sleep(_POLL_S)
 
     def _count(self, name: str) -> int:

@@ -14,7 +14,7 @@ from random import Random
 from struct import Struct
 from typing import TYPE_CHECKING, cast
 
-from bench.load.connector import PLAIN, Entrance
+from bench.load.connector import PLAIN, ConnectOptions
 from bench.load.frames import Workload
 from bench.load.window import Sample, Window, measure
 
@@ -107,7 +107,7 @@ async def run_load(
     outstanding: int,
     window: Window,
     cpu_seconds: "Callable[[], float]",
-    entrance: Entrance = PLAIN,
+    entrance: ConnectOptions = PLAIN,
 ) -> Sample:
     """Keeps `outstanding` requests running during the window.
 
@@ -145,7 +145,7 @@ async def preload(
     leaders: dict[int, int],
     *,
     count: int | None = None,
-    entrance: Entrance = PLAIN,
+    entrance: ConnectOptions = PLAIN,
 ) -> None:
     """Sends every request once, or the first `count` of them, beginning anew after the last.
 
@@ -175,7 +175,10 @@ async def preload(
 
 
 async def connect_load(
-    address: tuple[str, int], frames: "Iterator[bytes]", sample: Sample, entrance: Entrance = PLAIN
+    address: tuple[str, int],
+    frames: "Iterator[bytes]",
+    sample: Sample,
+    entrance: ConnectOptions = PLAIN,
 ) -> LoadConnection:
     """A connection that sends nothing before its `start`."""
     return await entrance.connect(partial(LoadConnection, frames, sample), address)

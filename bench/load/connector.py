@@ -17,7 +17,7 @@ _P = TypeVar("_P", bound=asyncio.Protocol)
 
 
 @dataclass(frozen=True)
-class Entrance:
+class ConnectOptions:
     """The default fits the nodes that benches start."""
 
     tls: SSLContext | None = None
@@ -38,7 +38,7 @@ class Entrance:
         async with asyncio.timeout(self.timeout_s):
             if self.key is None:
                 return (await create_connection(make, *address, self.tls))[1]
-            transport, greeting = await create_connection(_Greeting, *address, self.tls)
+            transport, greeting = await create_connection(_AuthResponseReader, *address, self.tls)
             try:
                 if self.must_stay and not stays_on_machine(transport):
                     raise ConnectionError("the cluster's secret needs TLS to leave this machine")
@@ -55,10 +55,10 @@ class Entrance:
         return protocol
 
 
-PLAIN = Entrance()
+PLAIN = ConnectOptions()
 
 
-class _Greeting(asyncio.Protocol):
+class _AuthResponseReader(asyncio.Protocol):
     """Reads the answer to a key."""
 
     def __init__(self) -> None:

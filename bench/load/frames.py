@@ -28,7 +28,7 @@ _DIGITS_OF_A_PAGE = 2
 """A scan covers keys that differ in this many last digits: up to 100."""
 
 
-class Space(NamedTuple):
+class DataLocation(NamedTuple):
     """Where a bench keeps its data."""
 
     namespace: bytes = NAMESPACE
@@ -36,7 +36,7 @@ class Space(NamedTuple):
     """Keys begin with it; queues, streams and the keys of transactions with a brace and it."""
 
 
-OWN_SPACE = Space()
+OWN_SPACE = DataLocation()
 """For a cluster that the bench has started."""
 
 
@@ -51,7 +51,7 @@ class Workload:
 
     @classmethod
     def puts(
-        cls, *, keys: int, value_bytes: int, partitions: int, space: Space = OWN_SPACE
+        cls, *, keys: int, value_bytes: int, partitions: int, space: DataLocation = OWN_SPACE
     ) -> "Workload":
         value = payload(value_bytes)
         return cls.of_keys(
@@ -60,7 +60,7 @@ class Workload:
 
     @classmethod
     def gets(
-        cls, *, keys: int, partitions: int, stale: bool = False, space: Space = OWN_SPACE
+        cls, *, keys: int, partitions: int, stale: bool = False, space: DataLocation = OWN_SPACE
     ) -> "Workload":
         context = CallContext(stale=True) if stale else None
         bodies = (KvGet(space.namespace, key) for key in _keys(keys, space))
@@ -101,13 +101,13 @@ class Workload:
 
 
 @dataclass(frozen=True)
-class Ground:
+class RequestParameters:
     """The parameters of requests."""
 
     partitions: int
     keys: int
     value_bytes: int
-    space: Space = OWN_SPACE
+    space: DataLocation = OWN_SPACE
 
 
 def payload(size: int) -> bytes:
@@ -115,7 +115,7 @@ def payload(size: int) -> bytes:
     return Random(1).randbytes(size)
 
 
-def mgets(ground: Ground) -> Workload:
+def mgets(ground: RequestParameters) -> Workload:
     """Mgets of random keys in several partitions."""
     rng, keys = Random(1), _keys(ground.keys, ground.space)
     wanted = (tuple(rng.choices(keys, k=MGET_KEYS)) for _ in range(min(_DRAWS, ground.keys)))
@@ -124,7 +124,7 @@ def mgets(ground: Ground) -> Workload:
     )
 
 
-def scans(ground: Ground) -> Workload:
+def scans(ground: RequestParameters) -> Workload:
     """Scans of keys and values, which are in all partitions."""
     prefixes = dict.fromkeys(key[:-_DIGITS_OF_A_PAGE] for key in _keys(ground.keys, ground.space))
     return Workload.of_any_partition(
@@ -132,7 +132,7 @@ def scans(ground: Ground) -> Workload:
     )
 
 
-def mixed(ground: Ground) -> Workload:
+def mixed(ground: RequestParameters) -> Workload:
     """Reads and writes with a zipfian distribution, so that few keys get most requests.
 
     It is drawn for all partitions together, so a partition with a popular key gets more requests.
@@ -151,14 +151,14 @@ def mixed(ground: Ground) -> Workload:
     return Workload(frames)
 
 
-def enqueues(ground: Ground) -> Workload:
+def enqueues(ground: RequestParameters) -> Workload:
     """One queue in each partition."""
     item = payload(ground.value_bytes)
     names = fresh_names(ground.partitions, ground.space)
     return Workload.of_names(names, lambda name: [QueueEnqueue(ground.space.namespace, name, item)])
 
 
-def appends(ground: Ground, streams: int | None = None) -> Workload:
+def appends(ground: RequestParameters, streams: int | None = None) -> Workload:
     """One stream in each partition, or only so many streams."""
     item = StreamItem(payload(ground.value_bytes))
     names = fresh_names(ground.partitions, ground.space)[:streams]
@@ -193,7 +193,7 @@ def zipfian(rng: Random, count: int) -> Iterator[int]:
 _runs = itertools.count()
 
 
-def fresh_names(partitions: int, space: Space = OWN_SPACE) -> list[bytes]:
+def fresh_names(partitions: int, space: DataLocation = OWN_SPACE) -> list[bytes]:
     """A new name for each partition on every call, so that no old data exists."""
     run = next(_runs)
     found: dict[int, bytes] = {}
@@ -205,7 +205,7 @@ def fresh_names(partitions: int, space: Space = OWN_SPACE) -> list[bytes]:
     return [found[partition] for partition in range(partitions)]
 
 
-def _keys(count: int, space: Space) -> list[bytes]:
+def _keys(count: int, space: DataLocation) -> list[bytes]:
     return [space.prefix + _KEY % number for number in range(count)]
 
 

@@ -12,10 +12,10 @@ from functools import partial
 from struct import Struct
 from typing import NamedTuple, TypeAlias, cast
 
-from bench.load.connector import PLAIN, Entrance
-from bench.load.frames import OWN_SPACE, Space, fresh_names
-from bench.load.takes import RanDryError as RanDryError
-from bench.load.takes import Taker, Taking, batch_sizes
+from bench.load.connector import PLAIN, ConnectOptions
+from bench.load.consumers import ConsumeOperation, ConsumerLoop, batch_sizes
+from bench.load.consumers import RanDryError as RanDryError
+from bench.load.frames import OWN_SPACE, DataLocation, fresh_names
 from bench.load.window import Sample, Window, measure
 from flo.wire.connection import ClientConnection
 from flo.wire.frames import HEADER_BYTES
@@ -37,7 +37,7 @@ _answer_header = Struct("<4xIQ5xB").unpack_from
 class Operation(NamedTuple):
     """One kind of operation."""
 
-    begin: Callable[[bytes, bytes], Iterator[Dialogue]] | Taking
+    begin: Callable[[bytes, bytes], Iterator[Dialogue]] | ConsumeOperation
     """Yields operations, given the name of a queue, stream or routing key, and a payload; or says
     what they take and acknowledge."""
     fill: Callable[[bytes, bytes, int], Body] | None = None
@@ -46,14 +46,14 @@ class Operation(NamedTuple):
     """Number of items that each operation takes."""
 
 
-class Talk(asyncio.Protocol):
+class MultiplexedConnection(asyncio.Protocol):
     """One connection with many concurrent dialogues."""
 
     def __init__(self) -> None:
         self.failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """Ends with an error when the connection fails."""
         self._codec = ClientConnection()
-        self._waiting: dict[int, tuple[Slot, int]] = {}
+        self._waiting: dict[int, tuple[OperationLoop, int]] = {}
         """The slot of each request, and its position among those sent together."""
         self._transport: asyncio.Transport
 
@@ -75,7 +75,7 @@ class Talk(asyncio.Protocol):
                 self.failed.set_exception(error)
         self._transport.write(b"".join(frames))
 
-    def begin(self, slot: "Slot") -> None:
+    def begin(self, slot: "OperationLoop") -> None:
         frames: list[bytes] = []
         self._request(slot, slot.begin(), frames)
         self._transport.write(b"".join(frames))
@@ -84,22 +84,24 @@ class Talk(asyncio.Protocol):
         self.failed.cancel()
         self._transport.abort()
 
-    def _request(self, slot: "Slot", bodies: tuple[Body, ...], frames: list[bytes]) -> None:
+    def _request(
+        self, slot: "OperationLoop", bodies: tuple[Body, ...], frames: list[bytes]
+    ) -> None:
         for place, body in enumerate(bodies):
             number, frame = self._codec.request(body)
             self._waiting[number] = slot, place
             frames.append(frame)
 
 
-class TakersTalk(Talk):
-    """One connection with many concurrent `Taker`s instead."""
+class ConsumerConnection(MultiplexedConnection):
+    """One connection with many concurrent `ConsumerLoop`s instead."""
 
     def __init__(self) -> None:
         super().__init__()
-        self._takers: dict[int, Taker] = {}
+        self._takers: dict[int, ConsumerLoop] = {}
         self._rest = b""
 
-    def add(self, taker: Taker) -> None:
+    def add(self, taker: ConsumerLoop) -> None:
         self._takers[taker.number] = taker
         self._transport.write(taker.begin(time.perf_counter()))
 
@@ -131,7 +133,7 @@ class TakersTalk(Talk):
         return frames
 
 
-class Slot:
+class OperationLoop:
     """Runs one operation after the other, and sends nothing after the last."""
 
     def __init__(self, dialogues: Iterator[Dialogue], sample: Sample) -> None:
@@ -179,7 +181,7 @@ class Slot:
         return bodies
 
 
-class Stage(NamedTuple):
+class TargetCluster(NamedTuple):
     """The cluster that runs the operations."""
 
     addresses: dict[int, tuple[str, int]]
@@ -188,12 +190,12 @@ class Stage(NamedTuple):
     payload: bytes
     spread: bool = False
     """Send operations to all nodes equally, not to leaders."""
-    space: Space = OWN_SPACE
-    entrance: Entrance = PLAIN
+    space: DataLocation = OWN_SPACE
+    entrance: ConnectOptions = PLAIN
 
 
 async def run_dialogues(
-    stage: Stage,
+    stage: TargetCluster,
     operation: Operation,
     *,
     outstanding: int,
@@ -208,13 +210,15 @@ async def run_dialogues(
     begin = operation.begin
     names = fresh_names(len(stage.leaders), stage.space)[:outstanding]
     sizes = [operation.size] * outstanding
-    if isinstance(begin, Taking) and begin.in_batches:
+    if isinstance(begin, ConsumeOperation) and begin.in_batches:
         names, sizes = names[:1], batch_sizes(outstanding)
     if operation.fill is not None:
         await _fill(stage, operation, names, stock)
     sample = Sample()
-    slots: list[Slot] = []
-    async with connected(stage, TakersTalk if isinstance(begin, Taking) else Talk) as talks:
+    slots: list[OperationLoop] = []
+    async with connected(
+        stage, ConsumerConnection if isinstance(begin, ConsumeOperation) else MultiplexedConnection
+    ) as talks:
         everywhere = list(talks.values())
         for number, size in enumerate(sizes):
             name = names[number % len(names)]
@@ -222,10 +226,12 @@ async def run_dialogues(
             if stage.spread:
                 # Shift by one in each round, so that every name is used at every node.
                 talk = everywhere[(number + number // len(names)) % len(everywhere)]
-            if isinstance(begin, Taking):
-                cast(TakersTalk, talk).add(Taker(number + 1, begin, name, size, sample))
+            if isinstance(begin, ConsumeOperation):
+                cast(ConsumerConnection, talk).add(
+                    ConsumerLoop(number + 1, begin, name, size, sample)
+                )
             else:
-                slots.append(Slot(begin(name, stage.payload), sample))
+                slots.append(OperationLoop(begin(name, stage.payload), sample))
                 talk.begin(slots[-1])
         measured = await measure(sample, window, cpu_seconds, partial(watch, talks))
         # An abandoned transaction would count against its node's limit for a minute.
@@ -236,7 +242,7 @@ async def run_dialogues(
         return measured
 
 
-async def _fill(stage: Stage, operation: Operation, names: list[bytes], stock: int) -> None:
+async def _fill(stage: TargetCluster, operation: Operation, names: list[bytes], stock: int) -> None:
     """Retries refused batches: large ones can fill a log faster than it is compacted."""
     count = min(_STOCK_BATCH, _STOCK_BATCH_BYTES // max(1, len(stage.payload)))
     missing = -(-stock // count)
@@ -250,8 +256,8 @@ async def _fill(stage: Stage, operation: Operation, names: list[bytes], stock: i
 
 
 async def _put(
-    stage: Stage,
-    talks: dict[int, Talk],
+    stage: TargetCluster,
+    talks: dict[int, MultiplexedConnection],
     operation: Operation,
     names: list[bytes],
     *,
@@ -267,21 +273,21 @@ async def _put(
 
     at_once = _STOCK_BYTES // (len(names) * count * max(1, len(stage.payload)))
     sample = Sample()
-    slots: list[Slot] = []
+    slots: list[OperationLoop] = []
     for name in names:
         dialogues = iter([one(name) for _ in range(-(-batches // len(names)))])
         for _ in range(max(1, min(at_once, _STOCK_OUTSTANDING))):
-            slots.append(Slot(dialogues, sample))
+            slots.append(OperationLoop(dialogues, sample))
             talks[_leader(stage, name)].begin(slots[-1])
     while not all(slot.ended for slot in slots):
         await watch(talks, 0.01)
     return sample.errors
 
 
-async def converse(stage: Stage, name: bytes, dialogue: Dialogue) -> None:
+async def converse(stage: TargetCluster, name: bytes, dialogue: Dialogue) -> None:
     """Runs one dialogue at the leader of a name. RuntimeError if a request is refused."""
     sample = Sample()
-    slot = Slot(iter([dialogue]), sample)
+    slot = OperationLoop(iter([dialogue]), sample)
     async with connected(stage) as talks:
         talks[_leader(stage, name)].begin(slot)
         while not slot.ended:
@@ -290,14 +296,16 @@ async def converse(stage: Stage, name: bytes, dialogue: Dialogue) -> None:
         raise RuntimeError(f"a request for {name.decode()} was refused before the measurement")
 
 
-def _leader(stage: Stage, name: bytes) -> int:
+def _leader(stage: TargetCluster, name: bytes) -> int:
     return stage.leaders[partition_of(stage.space.namespace, name, len(stage.leaders))]
 
 
 @asynccontextmanager
-async def connected(stage: Stage, kind: type[Talk] = Talk) -> AsyncGenerator[dict[int, Talk]]:
+async def connected(
+    stage: TargetCluster, kind: type[MultiplexedConnection] = MultiplexedConnection
+) -> AsyncGenerator[dict[int, MultiplexedConnection]]:
     """A connection to each node that operations talk to, or that leads."""
-    talks: dict[int, Talk] = {}
+    talks: dict[int, MultiplexedConnection] = {}
     try:
         for node in sorted(stage.addresses if stage.spread else set(stage.leaders.values())):
             talks[node] = await stage.entrance.connect(kind, stage.addresses[node])
@@ -307,7 +315,7 @@ async def connected(stage: Stage, kind: type[Talk] = Talk) -> AsyncGenerator[dic
             talk.close()
 
 
-async def watch(talks: dict[int, Talk], seconds: float) -> None:
+async def watch(talks: dict[int, MultiplexedConnection], seconds: float) -> None:
     """Waits this long, but raises at once if a connection fails."""
     failing = [talk.failed for talk in talks.values()]
     failed, _ = await asyncio.wait(failing, timeout=seconds, return_when="FIRST_COMPLETED")

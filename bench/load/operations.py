@@ -8,9 +8,9 @@ from functools import partial
 from random import Random
 from typing import cast
 
+from bench.load.consumers import ConsumeOperation, message_ids, record_ids
 from bench.load.frames import NAMESPACE
 from bench.load.multi_request import Dialogue, Operation, RanDryError
-from bench.load.takes import Taking, message_ids, record_ids
 from flo.wire.messages.core import Body, KvPut, Result
 from flo.wire.messages.group import GroupAck, GroupRead
 from flo.wire.messages.kv import TxnBegin, TxnBegun, TxnCommit
@@ -89,8 +89,10 @@ def _records(namespace: bytes, name: bytes, payload: bytes, count: int) -> Body:
 
 def operations_in(namespace: bytes) -> dict[str, Operation]:
     """See `OPERATIONS`."""
-    of_queue = Taking(partial(_dequeue, namespace), partial(_ack, namespace), message_ids)
-    of_group = Taking(partial(_group_read, namespace), partial(_group_ack, namespace), record_ids)
+    of_queue = ConsumeOperation(partial(_dequeue, namespace), partial(_ack, namespace), message_ids)
+    of_group = ConsumeOperation(
+        partial(_group_read, namespace), partial(_group_ack, namespace), record_ids
+    )
     messages, records = partial(_messages, namespace), partial(_records, namespace)
     return {
         "dequeue": Operation(of_queue, messages),

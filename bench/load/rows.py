@@ -23,7 +23,7 @@ class Ratio(TypedDict):
     """In each repetition."""
 
 
-class Paired(TypedDict):
+class PairedRatios(TypedDict):
     """The ratios of a row. One is None if a figure was 0 in some repetition."""
 
     ours: str
@@ -71,7 +71,7 @@ class Row(TypedDict):
     """For each repetition, the number of operations that ended in each full second."""
     redis_benchmark_ops_s: NotRequired[float]
     """What that program reached with the same commands."""
-    paired: NotRequired[Paired]
+    paired: NotRequired[PairedRatios]
     """In the row of a system that took turns with ours."""
 
 

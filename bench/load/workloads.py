@@ -6,9 +6,9 @@ from typing import NamedTuple, Protocol, cast
 
 from bench.load import frames
 from bench.load.closed_loop import preload, run_load
-from bench.load.connector import Entrance
-from bench.load.frames import Ground, Space, StreamIds, Workload, payload
-from bench.load.multi_request import Dialogue, RanDryError, Stage, converse, run_dialogues
+from bench.load.connector import ConnectOptions
+from bench.load.frames import DataLocation, RequestParameters, StreamIds, Workload, payload
+from bench.load.multi_request import Dialogue, RanDryError, TargetCluster, converse, run_dialogues
 from bench.load.operations import operations_in
 from bench.load.rows import Clients
 from bench.load.window import Sample, Window
@@ -51,12 +51,12 @@ _RECORDS, _RECORDS_BYTES, _APPEND_BYTES = 1_000, 16 << 20, 256 << 10
 """Limits on the records of each stream, and on the size of the requests that fill it."""
 
 
-class Measurable(Protocol):
+class MeasurableCluster(Protocol):
     """A cluster that a bench has started, or a user's."""
 
     partitions: int
-    space: Space
-    entrance: Entrance
+    space: DataLocation
+    entrance: ConnectOptions
 
     @property
     def addresses(self) -> dict[int, tuple[str, int]]: ...
@@ -77,14 +77,14 @@ class Target(NamedTuple):
     outstanding: int
 
 
-class _Framed(NamedTuple):
+class _SingleRequestOperation(NamedTuple):
     """An operation of one request."""
 
-    make: Callable[[Ground], Workload]
+    make: Callable[[RequestParameters], Workload]
     needs_keys: bool = False
 
 
-def _puts(ground: Ground) -> Workload:
+def _puts(ground: RequestParameters) -> Workload:
     return Workload.puts(
         keys=ground.keys,
         value_bytes=ground.value_bytes,
@@ -93,38 +93,42 @@ def _puts(ground: Ground) -> Workload:
     )
 
 
-def _gets(ground: Ground, *, stale: bool = False) -> Workload:
+def _gets(ground: RequestParameters, *, stale: bool = False) -> Workload:
     return Workload.gets(
         keys=ground.keys, partitions=ground.partitions, stale=stale, space=ground.space
     )
 
 
 _FRAMED = {
-    "put": _Framed(_puts, needs_keys=True),
-    "get": _Framed(_gets, needs_keys=True),
-    "get-stale": _Framed(partial(_gets, stale=True), needs_keys=True),
-    "mget16": _Framed(frames.mgets, needs_keys=True),
-    "scan": _Framed(frames.scans, needs_keys=True),
-    "mixed": _Framed(frames.mixed, needs_keys=True),
-    "enqueue": _Framed(frames.enqueues),
-    "append": _Framed(frames.appends),
-    "publish": _Framed(partial(frames.appends, streams=1)),
+    "put": _SingleRequestOperation(_puts, needs_keys=True),
+    "get": _SingleRequestOperation(_gets, needs_keys=True),
+    "get-stale": _SingleRequestOperation(partial(_gets, stale=True), needs_keys=True),
+    "mget16": _SingleRequestOperation(frames.mgets, needs_keys=True),
+    "scan": _SingleRequestOperation(frames.scans, needs_keys=True),
+    "mixed": _SingleRequestOperation(frames.mixed, needs_keys=True),
+    "enqueue": _SingleRequestOperation(frames.enqueues),
+    "append": _SingleRequestOperation(frames.appends),
+    "publish": _SingleRequestOperation(partial(frames.appends, streams=1)),
 }
 _READS = {"read": 1, "read10": 10}
 
 
-class Workbench:
+class WorkloadRunner:
     """Measures operations with values of one size, and prepares their data.
 
     `keys`: number of keys, and of payloads to take. None is 100,000, but at most 256 MiB, and more
     payloads if all were taken before the window ended.
     """
 
-    def __init__(self, cluster: Measurable, value_bytes: int, keys: int | None = None) -> None:
+    def __init__(
+        self, cluster: MeasurableCluster, value_bytes: int, keys: int | None = None
+    ) -> None:
         self._cluster = cluster
         self._stock = keys or min(KEYS, _KEYS_BYTES // value_bytes)
         self._tries = 1 if keys else _STOCK_TRIES
-        self._ground = Ground(cluster.partitions, self._stock, value_bytes, cluster.space)
+        self._ground = RequestParameters(
+            cluster.partitions, self._stock, value_bytes, cluster.space
+        )
         self._operations = operations_in(cluster.space.namespace)
         self._value = payload(value_bytes)
         self._made: dict[str, Workload] = {}
@@ -150,10 +154,10 @@ class Workbench:
             entrance=self._cluster.entrance,
         )
 
-    async def _stage(self, *, spread: bool = False) -> Stage:
+    async def _stage(self, *, spread: bool = False) -> TargetCluster:
         cluster = self._cluster
         leaders = await cluster.leaders()
-        return Stage(
+        return TargetCluster(
             cluster.addresses, leaders, self._value, spread, cluster.space, cluster.entrance
         )
 

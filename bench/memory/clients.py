@@ -8,7 +8,7 @@ from http.client import HTTPConnection
 from websockets.sync.client import connect
 from websockets.typing import Subprotocol
 
-from cluster.doors.websocket.handshake import SUBPROTOCOL
+from cluster.protocols.websocket.handshake import SUBPROTOCOL
 from flo.wire.client import encode_request
 from flo.wire.messages.core import Body
 from flo.wire.registry import OP_OF_REQUEST

@@ -22,7 +22,7 @@ class Method(NamedTuple):
     """Shorter answers are errors: a get without a result is short."""
 
 
-class _Unsent:
+class _UnsentRequest:
     """The rest of a request that waits for the receiver's flow-control windows."""
 
     def __init__(self, body: bytes, window: int) -> None:
@@ -43,7 +43,7 @@ class CallLink(Link):
         self._begun: dict[int, float] = {}
         self._answered: dict[int, int] = {}
         """Length of each incomplete answer so far."""
-        self._unsent: dict[int, _Unsent] = {}
+        self._unsent: dict[int, _UnsentRequest] = {}
         self._window = self._stream_window = http2.WINDOW_BYTES
         self._received = 0
 
@@ -66,7 +66,7 @@ class CallLink(Link):
                 self._window -= len(body)
                 parts.append(http2.frame(http2.DATA, http2.END_STREAM, stream, body))
             else:
-                self._unsent[stream] = _Unsent(body, self._stream_window)
+                self._unsent[stream] = _UnsentRequest(body, self._stream_window)
         self.transport.write(b"".join(parts))
         if self._unsent:
             self._send_more()

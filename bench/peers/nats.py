@@ -13,7 +13,7 @@ from typing import cast
 
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import Servers, StartError
-from bench.load.takes import batch_sizes
+from bench.load.consumers import batch_sizes
 from bench.load.window import Sample
 from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import Link, close, connect, drive, forever, send_all
@@ -26,7 +26,7 @@ from bench.peers.nats_links import (
     SinglesLink,
 )
 from bench.peers.nats_text import publication
-from bench.peers.peer import Load, Peer, Stock, version_of
+from bench.peers.peer import Load, Peer, PrefillEstimator, version_of
 
 _NODES = 3
 _START_S = 60.0
@@ -78,7 +78,7 @@ class NatsCluster:
         self.version = version_of(program, "-v")
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
         self.pids = servers.pids
-        self._stock = Stock(_RATE_MAX)
+        self._stock = PrefillEstimator(_RATE_MAX)
         self._prepared = False
         self._loaded_bytes: int | None = None
         ports = free_ports(2 * _NODES)

@@ -81,7 +81,7 @@ class Peer:
     clients: Clients = "leaders"
 
 
-class Stock:
+class PrefillEstimator:
     """Estimates how much data an operation needs for a whole window.
 
     If the data runs out, the next try prepares more.

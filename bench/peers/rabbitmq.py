@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import Servers, StartError
-from bench.load.takes import batch_sizes
+from bench.load.consumers import batch_sizes
 from bench.load.window import Sample
 from bench.peers import amqp
 from bench.peers.amqp_links import (
@@ -23,7 +23,7 @@ from bench.peers.amqp_links import (
 )
 from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import close, connect, drive, send_all
-from bench.peers.peer import Load, Peer, Stock
+from bench.peers.peer import Load, Peer, PrefillEstimator
 
 _NODES = 3
 _LINKS, _LINKS_FOR_MANY, _MANY = 4, 8, 64
@@ -59,7 +59,7 @@ class RabbitCluster:
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
         self.pids = servers.pids
         self._servers = servers
-        self._stock = Stock(_RATE_MAX)
+        self._stock = PrefillEstimator(_RATE_MAX)
         self._declared = False
         ports = free_ports(2 * _NODES + 1)
         self._ports, self.member_ports, epmd = ports[:_NODES], ports[_NODES:-1], ports[-1]

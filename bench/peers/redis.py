@@ -12,7 +12,7 @@ from bench.harness.servers import Servers
 from bench.load.window import Sample
 from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import Link, connect, drive, forever, send_all
-from bench.peers.peer import Load, Peer, Stock, version_of
+from bench.peers.peer import Load, Peer, PrefillEstimator, version_of
 from bench.peers.redis_links import CommandLink, GroupLink
 from bench.peers.resp import encode
 
@@ -59,7 +59,7 @@ class RedisNode:
         self.version = version_of("redis-server", "--version")
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
         self.pids = servers.pids
-        self._stock = Stock(_RATE_MAX)
+        self._stock = PrefillEstimator(_RATE_MAX)
         self._loaded_bytes: int | None = None
         self.port = start_redis(servers, "redis")
 

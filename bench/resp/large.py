@@ -119,7 +119,7 @@ def request_steps(commands: int, value_bytes: int) -> Iterator[Step]:
 def measure(server: Server, step: Step) -> Row:
     """`error` has the end of the first reply that was not the expected one."""
     terms, error = server.terms(), None
-    with closing(_Client(server.port)) as client, _Watch(server) as watch:
+    with closing(_Client(server.port)) as client, _ServerMonitor(server) as watch:
         began = time.perf_counter()
         for request in step.requests:
             reply = client.call(request)
@@ -159,7 +159,7 @@ class _Client:
         self._socket.close()
 
 
-class _Watch:
+class _ServerMonitor:
     """Samples the servers' memory, and writes to database 1, which is in another partition."""
 
     def __init__(self, server: Server) -> None:
@@ -171,7 +171,7 @@ class _Watch:
         self.peak_mib = self.delay_s = 0.0
         self.error: str | None = None
 
-    def __enter__(self) -> "_Watch":
+    def __enter__(self) -> "_ServerMonitor":
         for thread in self._threads:
             thread.start()
         return self

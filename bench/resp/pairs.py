@@ -60,10 +60,10 @@ class StepsLink(Link):
         self.begin(1)
 
 
-class _Half(StepsLink):
+class _ListClient(StepsLink):
     """The producer or the consumer of a list. The next element is pushed when both are done."""
 
-    other: "_Half"
+    other: "_ListClient"
     is_done = False
 
     def begin(self, count: int) -> None:
@@ -79,7 +79,7 @@ class _Half(StepsLink):
             self.begin(1)
 
 
-class _Producer(_Half):
+class _Producer(_ListClient):
     def begin(self, count: int) -> None:
         self.other.begin(count)  # BRPOP leaves first, so it has to wait.
 
@@ -90,10 +90,10 @@ async def list_links(
     """Consumers, whose `begin` starts a pair, and producers. Each pair has a list of its own."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, 1 << 16), most))
-    sample, makes = Sample(), list[Callable[[], _Half]]()
+    sample, makes = Sample(), list[Callable[[], _ListClient]]()
     for key in _new_keys(count):
         pop, push = (encode(b"BRPOP", key, b"0"), [key, value]), (encode(b"LPUSH", key, value), 1)
-        makes.append(partial(_Half, sample, [pop], waits=waits))
+        makes.append(partial(_ListClient, sample, [pop], waits=waits))
         makes.append(partial(_Producer, sample, [push], waits=waits))
     links = await connect(port, makes)
     for consumer, producer in zip(links[::2], links[1::2], strict=True):

@@ -34,7 +34,7 @@ def _wait_after_writes(replicas: str) -> None:
 
 
 class _Program:
-    def __init__(self, given: program.Assignment) -> None:
+    def __init__(self, given: program.ProgramArguments) -> None:
         self._given = given
         if "replicas" in given.tuning:
             _wait_after_writes(given.tuning["replicas"])
@@ -69,7 +69,7 @@ class _Program:
         )
 
     def call(self) -> None:
-        tally, workload = program.Tally(self._given), self._given.workload
+        tally, workload = program.CompletionCounter(self._given), self._given.workload
         if workload == "call":
             tally.drive(self._last.delay, lambda result: result.get(program.PATIENCE_S))
         else:

@@ -13,7 +13,7 @@ NAME = "bench"
 
 
 class Program:
-    def __init__(self, given: program.Assignment) -> None:
+    def __init__(self, given: program.ProgramArguments) -> None:
         self._given = given
         self._module = import_module("dbos")
         self._dbos = self._module.DBOS
@@ -76,9 +76,9 @@ class Program:
 
     def call(self) -> None:
         drive = self._enqueue if "workers" in self._given.tuning else self._run_here
-        drive(program.Tally(self._given))
+        drive(program.CompletionCounter(self._given))
 
-    def _enqueue(self, tally: program.Tally) -> None:
+    def _enqueue(self, tally: program.CompletionCounter) -> None:
         given = self._given
         client = self._module.DBOSClient(system_database_url=given.address)
         start = partial(client.enqueue, {"queue_name": NAME, "workflow_name": NAME})
@@ -90,7 +90,7 @@ class Program:
         tally.save(len(client.list_workflows(name=NAME, status="SUCCESS")))
         client.destroy()
 
-    def _run_here(self, tally: program.Tally) -> None:
+    def _run_here(self, tally: program.CompletionCounter) -> None:
         self._launch()
         if self._given.outstanding <= int(self._given.tuning["caller_threads"]):
             # With a thread for each unit, a plain call saves the hand-over to the executor.

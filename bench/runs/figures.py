@@ -19,7 +19,7 @@ _COLUMNS = {
 }
 
 
-class Look(NamedTuple):
+class CpuSample(NamedTuple):
     """The edge of a window: its time, and CPU seconds so far."""
 
     at: float
@@ -31,7 +31,7 @@ class Look(NamedTuple):
 
 
 def windows(
-    looks: Sequence[Look], spans: Sequence[Sequence[float]], steps: int = 1
+    looks: Sequence[CpuSample], spans: Sequence[Sequence[float]], steps: int = 1
 ) -> list[dict[str, float]]:
     """The figures between each two looks; `spans` has the start and the end of each unit.
 
@@ -41,7 +41,7 @@ def windows(
 
 
 def _window(
-    first: Look, last: Look, spans: Sequence[Sequence[float]], steps: int
+    first: CpuSample, last: CpuSample, spans: Sequence[Sequence[float]], steps: int
 ) -> dict[str, float]:
     inside = [(start, end) for start, end in spans if end > first.at and start < last.at]
     if not inside:
@@ -50,7 +50,7 @@ def _window(
     done = sum((min(end, last.at) - max(start, first.at)) / (end - start) for start, end in inside)
     done *= steps
     sample = Sample(latencies=[end - start for start, end in inside])
-    used = Look(*(after - before for before, after in zip(first, last, strict=True)))
+    used = CpuSample(*(after - before for before, after in zip(first, last, strict=True)))
     ours = used.server + used.engine + used.worker + used.caller
     return {
         "ops_s": done / used.at,

@@ -91,20 +91,20 @@ def _notify_through(gateways: type[Gateway], port: int) -> None:
     gateways.write = watched  # type: ignore[method-assign]
 
 
-async def _work(client: FloClient, given: program.Assignment) -> None:
+async def _work(client: FloClient, given: program.ProgramArguments) -> None:
     if given.workload != "call" and given.port:
         notify_of_completions(client, given.port)
     await serve(client, app_of(given.workload, float(given.tuning.get("due_s", 0))), given)
 
 
-def _become_flo_worker(given: program.Assignment) -> NoReturn:
+def _become_flo_worker(given: program.ProgramArguments) -> NoReturn:
     options = [f"--{name}={given.tuning[name]}" for name in ("processes", "concurrency")]
     command = [sys.executable, "-m", "flo", "--host", given.address, "-n", NAMESPACE, "worker"]
     environment = {**os.environ, _ASSIGNMENT: json.dumps(given)}
     os.execve(sys.executable, [*command, "bench.runs.flo_program:served", *options], environment)
 
 
-def _served_app(given: program.Assignment) -> App:
+def _served_app(given: program.ProgramArguments) -> App:
     @asynccontextmanager
     async def lifespan() -> AsyncGenerator[None]:
         program.say_ready()
@@ -115,7 +115,7 @@ def _served_app(given: program.Assignment) -> App:
     return app_of(given.workload, app=App(lifespan=lifespan, edition=2))
 
 
-async def serve(client: FloClient, app: App, given: program.Assignment) -> None:
+async def serve(client: FloClient, app: App, given: program.ProgramArguments) -> None:
     """Runs a worker until SIGTERM."""
     async with client.new_worker(app, concurrency=int(given.tuning["concurrency"])) as worker:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, worker.stop)
@@ -133,7 +133,7 @@ class _Tickets(asyncio.DatagramProtocol):
 
 
 @asynccontextmanager
-async def tickets_of(tally: program.Tally) -> AsyncGenerator[asyncio.Queue[bytes]]:
+async def tickets_of(tally: program.CompletionCounter) -> AsyncGenerator[asyncio.Queue[bytes]]:
     """The tickets that workers send."""
     loop = asyncio.get_running_loop()
     transport, tickets = await loop.create_datagram_endpoint(_Tickets, sock=tally.socket)
@@ -141,9 +141,9 @@ async def tickets_of(tally: program.Tally) -> AsyncGenerator[asyncio.Queue[bytes
         yield tickets.queue
 
 
-async def _call(client: FloClient, given: program.Assignment) -> None:
+async def _call(client: FloClient, given: program.ProgramArguments) -> None:
     function = app_of(given.workload).functions[given.workload]
-    tally = program.Tally(given)
+    tally = program.CompletionCounter(given)
 
     async def unit(ticket: str) -> str | bytes:
         if given.workload == "call":
@@ -157,7 +157,7 @@ async def _call(client: FloClient, given: program.Assignment) -> None:
     tally.save(counts(given.address, partitions, given.workload)[RunState.COMPLETED])
 
 
-async def _main(given: program.Assignment) -> None:
+async def _main(given: program.ProgramArguments) -> None:
     async with FloClient(given.address, namespace=NAMESPACE) as client:
         await (_work if given.role == "worker" else _call)(client, given)
 
@@ -168,4 +168,4 @@ if __name__ == "__main__":
         _become_flo_worker(assigned)
     uvloop.run(_main(assigned))
 elif _ASSIGNMENT in os.environ:
-    served = _served_app(program.Assignment(*json.loads(os.environ[_ASSIGNMENT])))
+    served = _served_app(program.ProgramArguments(*json.loads(os.environ[_ASSIGNMENT])))

@@ -29,7 +29,7 @@ READY = "the program is ready"
 OUTCOME_FILE = "outcome.json"
 
 
-class Assignment(NamedTuple):
+class ProgramArguments(NamedTuple):
     """The argument of a program, as JSON."""
 
     role: str
@@ -43,9 +43,9 @@ class Assignment(NamedTuple):
     name: str = ""
 
 
-def assignment() -> Assignment:
+def assignment() -> ProgramArguments:
     """That of this process."""
-    return Assignment(*json.loads(sys.argv[1]))
+    return ProgramArguments(*json.loads(sys.argv[1]))
 
 
 def say_ready() -> None:
@@ -63,10 +63,10 @@ def notifier(port: int) -> Callable[[str], object]:
     return lambda ticket: sender.sendto(ticket.encode(), ("127.0.0.1", port))
 
 
-class Tally:
+class CompletionCounter:
     """The completed units of a caller, which starts new ones until SIGTERM."""
 
-    def __init__(self, given: Assignment) -> None:
+    def __init__(self, given: ProgramArguments) -> None:
         self.goes_on = True
         self._given = given
         self._spans: list[tuple[float, float]] = []

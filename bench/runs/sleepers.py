@@ -13,7 +13,7 @@ from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.progress import Progress
 from bench.harness.servers import Servers
 from bench.runs.flo_program import NAMESPACE, app_of, counts
-from bench.runs.program import Assignment
+from bench.runs.program import ProgramArguments
 from bench.runs.systems import SYSTEMS
 from bench.runs.watching import disk_growth, entries, until_none
 from flo import FloClient
@@ -45,7 +45,7 @@ def run_sleepers(
     """Prints the figures and returns them. Raises RuntimeError."""
     progress = Progress(5)
     try:
-        found = _Sleepers(cluster, count, idle_s).measure(due_in_s, progress.doing)
+        found = _SleepingRunsBench(cluster, count, idle_s).measure(due_in_s, progress.doing)
     finally:
         progress.clear()
     row = {name: round(found[name], 2) for name in _LABELS}
@@ -54,7 +54,7 @@ def run_sleepers(
     return row
 
 
-class _Sleepers:
+class _SleepingRunsBench:
     def __init__(self, cluster: MeasuredCluster, count: int, idle_s: float) -> None:
         self._cluster = cluster
         self._count = count
@@ -111,7 +111,9 @@ class _Sleepers:
     @contextmanager
     def _worker(self) -> Generator[None]:
         tuning = {"concurrency": str(_OUTSTANDING), "due_s": str(self._due_s)}
-        given = Assignment("worker", self._cluster.endpoints, _FUNCTION, tuning, name="worker")
+        given = ProgramArguments(
+            "worker", self._cluster.endpoints, _FUNCTION, tuning, name="worker"
+        )
         with Servers("worker") as process:
             SYSTEMS["flo"].launch(process, given)
             yield

@@ -21,11 +21,11 @@ from bench.installation import ROOT
 from bench.peers.peer import version_of
 from bench.peers.redis import RedisNode, start_with_replica
 from bench.runs import celery_program, dbos_program, flo_program
-from bench.runs.program import READY, Assignment
+from bench.runs.program import READY, ProgramArguments
 from flo import __version__
 
 
-class Place(NamedTuple):
+class ServerSetup(NamedTuple):
     """Where servers keep their data, and the shape of Flo's cluster."""
 
     directory: Path | None
@@ -47,7 +47,7 @@ class System(NamedTuple):
     module: str
     """The program of its workers and its caller."""
     requirements: tuple[str, ...]
-    serve: Callable[[Place], AbstractContextManager[Backend]]
+    serve: Callable[[ServerSetup], AbstractContextManager[Backend]]
     tuning: dict[str, tuple[object, object]]
     """For 1 outstanding, and for more. Without `workers`, the caller does the work."""
     variants: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
@@ -63,7 +63,7 @@ class System(NamedTuple):
             for variant in ("", *self.variants[outstanding > 1])
         ]
 
-    def launch(self, processes: Servers, given: Assignment) -> None:
+    def launch(self, processes: Servers, given: ProgramArguments) -> None:
         """Starts a worker or caller, and waits until it is ready. Installs packages if needed."""
         # Last, since an installed Flo has other versions of these packages beside it.
         paths = ":".join(map(str, (*map(installed, self.requirements), ROOT)))
@@ -75,7 +75,7 @@ class System(NamedTuple):
 
 
 @contextmanager
-def _flo(place: Place) -> Generator[Backend]:
+def _flo(place: ServerSetup) -> Generator[Backend]:
     directory, nodes, partitions, settings = place
     with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
         uvloop.run(wait_until_settled(cluster))
@@ -84,7 +84,7 @@ def _flo(place: Place) -> Generator[Backend]:
 
 
 @contextmanager
-def _redis(place: Place) -> Generator[Backend]:
+def _redis(place: ServerSetup) -> Generator[Backend]:
     _require("redis-server", "Debian: apt-get install redis-server")
     with Servers("redis", place.directory) as servers:
         node = RedisNode(servers)
@@ -93,7 +93,7 @@ def _redis(place: Place) -> Generator[Backend]:
 
 
 @contextmanager
-def _flo_for_redis(place: Place) -> Generator[Backend]:
+def _flo_for_redis(place: ServerSetup) -> Generator[Backend]:
     directory, nodes, partitions, settings = place
     with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
         port = cluster.client_ports[uvloop.run(leader_of_database(cluster, 0))]
@@ -102,7 +102,7 @@ def _flo_for_redis(place: Place) -> Generator[Backend]:
 
 
 @contextmanager
-def _redis_with_replica(place: Place) -> Generator[Backend]:
+def _redis_with_replica(place: ServerSetup) -> Generator[Backend]:
     _require("redis-server", "Debian: apt-get install redis-server")
     with Servers("redis", place.directory) as servers:
         port = start_with_replica(servers)
@@ -111,7 +111,7 @@ def _redis_with_replica(place: Place) -> Generator[Backend]:
 
 
 @contextmanager
-def _postgres(place: Place) -> Generator[Backend]:
+def _postgres(place: ServerSetup) -> Generator[Backend]:
     for name in ("initdb", "postgres"):
         _require(name, "Debian: apt-get install postgresql, and add /usr/lib/postgresql/*/bin")
     user = "nobody" if os.geteuid() == 0 else None  # PostgreSQL does not run as root.

@@ -11,9 +11,9 @@ from bench.load import frames
 from bench.load.closed_loop import preload
 from bench.load.frames import NAMESPACE, Workload, payload
 from bench.load.rows import VALUE_BYTES
-from bench.scaling import held
-from bench.scaling.crowd import busy_crowd, idle_crowd
-from bench.scaling.lab import Lab, Load, Place
+from bench.scaling import prefilled
+from bench.scaling.many_connections import busy_crowd, idle_crowd
+from bench.scaling.runner import DimensionPoint, Load, ScalingRunner
 from flo.wire.messages.core import KvGet, KvPut
 
 NODES_PARTITIONS = 30
@@ -27,34 +27,34 @@ _DRAWN = 100_000
 _FEW, _MANY = 64, 512
 
 
-async def nodes(lab: Lab, values: Sequence[int]) -> None:
+async def nodes(lab: ScalingRunner, values: Sequence[int]) -> None:
     """Clusters of so many nodes."""
     for at in values:
         lab.begin("nodes", at)
         async with lab.cluster(nodes=at, partitions=NODES_PARTITIONS) as cluster:
             cases = [("put", _FEW), ("put", _MANY), ("get", _FEW), ("get", _MANY)]
-            await lab.on_keys(Place("nodes", at, cluster), cases)
+            await lab.on_keys(DimensionPoint("nodes", at, cluster), cases)
 
 
-async def partitions(lab: Lab, values: Sequence[int]) -> None:
+async def partitions(lab: ScalingRunner, values: Sequence[int]) -> None:
     """Clusters of so many partitions."""
     for at in values:
         lab.begin("partitions", at)
         async with lab.cluster(partitions=at) as cluster:
             cases = [("put", _FEW), ("put", _MANY), ("get", _FEW), ("get", _MANY)]
-            await lab.on_keys(Place("partitions", at, cluster), cases)
+            await lab.on_keys(DimensionPoint("partitions", at, cluster), cases)
 
 
-async def value_bytes(lab: Lab, values: Sequence[int]) -> None:
+async def value_bytes(lab: ScalingRunner, values: Sequence[int]) -> None:
     """Values of such a size; with different concurrency, for the model."""
     for at in values:
         lab.begin("value-bytes", at)
         async with lab.cluster() as cluster:
             cases = [("put", 1), ("put", 8), ("put", _FEW), ("put", _MANY), ("get", _FEW)]
-            await lab.on_keys(Place("value-bytes", at, cluster, at), cases)
+            await lab.on_keys(DimensionPoint("value-bytes", at, cluster, at), cases)
 
 
-async def keys(lab: Lab, values: Sequence[int]) -> None:
+async def keys(lab: ScalingRunner, values: Sequence[int]) -> None:
     """One cluster, filled step by step."""
     there = 0
     async with lab.cluster() as cluster:
@@ -70,45 +70,45 @@ async def keys(lab: Lab, values: Sequence[int]) -> None:
                 lab.framed(cluster, "put", _puts(cluster, drawn), _FEW),
                 lab.framed(cluster, "get", gets, _FEW),
             ]
-            await lab.measure(Place("keys", at, cluster), loads)
+            await lab.measure(DimensionPoint("keys", at, cluster), loads)
 
 
-async def connections(lab: Lab, values: Sequence[int]) -> None:
+async def connections(lab: ScalingRunner, values: Sequence[int]) -> None:
     """Idle connections beside a few busy ones; then the same number of busy ones."""
     async with lab.cluster() as cluster:
         puts = Workload.puts(keys=_CHUNK, value_bytes=VALUE_BYTES, partitions=cluster.partitions)
         for at in values:
             lab.begin("connections", at)
-            place = Place("connections", at, cluster)
+            place = DimensionPoint("connections", at, cluster)
             async with idle_crowd(cluster, at):
                 await lab.on_keys(place, [("put", _FEW), ("get", _FEW)])
             busy = partial(busy_crowd, cluster, puts, at, lab.plan.window)
             await lab.measure(place, [Load("put, each one", at, busy)], idle=False)
 
 
-async def queue_length(lab: Lab, values: Sequence[int]) -> None:
+async def queue_length(lab: ScalingRunner, values: Sequence[int]) -> None:
     """A queue with so many messages."""
     for at in values:
         lab.begin("queue-length", at)
         async with lab.cluster(partitions=1) as cluster:
-            await held.fill_queue(cluster, at)
-            take = lab.talked(cluster, "dequeue+enqueue", held.take_and_put(), _at_most(at))
-            await lab.measure(Place("queue-length", at, cluster), [take])
+            await prefilled.fill_queue(cluster, at)
+            take = lab.talked(cluster, "dequeue+enqueue", prefilled.take_and_put(), _at_most(at))
+            await lab.measure(DimensionPoint("queue-length", at, cluster), [take])
 
 
-async def stream_length(lab: Lab, values: Sequence[int]) -> None:
+async def stream_length(lab: ScalingRunner, values: Sequence[int]) -> None:
     """A stream with so many records."""
     for at in values:
         lab.begin("stream-length", at)
         async with lab.cluster(partitions=1) as cluster:
-            ids = await held.fill_stream(cluster, at)
-            reads = frames.reads({held.NAME: ids}, 1)
+            ids = await prefilled.fill_stream(cluster, at)
+            reads = frames.reads({prefilled.NAME: ids}, 1)
             loads = [
-                lab.framed(cluster, "append", held.appends(), _FEW),
+                lab.framed(cluster, "append", prefilled.appends(), _FEW),
                 lab.framed(cluster, "read", reads, _FEW),
-                lab.talked(cluster, "group+append", held.follow_and_append(), _at_most(at)),
+                lab.talked(cluster, "group+append", prefilled.follow_and_append(), _at_most(at)),
             ]
-            await lab.measure(Place("stream-length", at, cluster), loads)
+            await lab.measure(DimensionPoint("stream-length", at, cluster), loads)
 
 
 async def fill_keys(cluster: MeasuredCluster, begin: int, end: int) -> None:
@@ -139,7 +139,7 @@ def _at_most(length: int) -> int:
 class Dimension(NamedTuple):
     """One dimension."""
 
-    measure: Callable[[Lab, Sequence[int]], Awaitable[None]]
+    measure: Callable[[ScalingRunner, Sequence[int]], Awaitable[None]]
     points: tuple[int, ...]
     """The default points."""
     least: int

@@ -18,7 +18,7 @@ _MOSTLY = 0.5
 _SYNCS, _PROBE_S, _PROBE_BYTES = 300, 1.0, 4096
 
 
-class Use(NamedTuple):
+class ResourceUsage(NamedTuple):
     """The machine's usage during a window. Cores are averages."""
 
     cores: int
@@ -33,7 +33,7 @@ class Use(NamedTuple):
     p50_ms: float
 
 
-def limit_of(use: Use) -> Limit:
+def limit_of(use: ResourceUsage) -> Limit:
     """The first limit that applies."""
     if use.used >= _BUSY * use.cores:
         return "CPU"

@@ -11,7 +11,7 @@ from bench.harness.measured_cluster import MeasuredCluster
 from bench.peers import Peer
 from bench.scenarios.flo_peer import FloCluster, flo
 from cluster.gate.callers import Caller, Origin
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from cluster.gate.grants import ApiKey, KeyTable
 from flo._util.api_keys import digest_of, new_key
 from flo.wire.messages.access import RIGHTS
@@ -26,7 +26,7 @@ flo.cli.main(prog_name="flo")
 """
 
 
-class ClearCluster(MeasuredCluster):
+class PlaintextCluster(MeasuredCluster):
     """Its nodes talk to each other without TLS."""
 
     def _command(self, node: int) -> list[str]:
@@ -40,7 +40,7 @@ def systems(settings: tuple[str, ...]) -> tuple[Peer, Peer]:
 
     @contextmanager
     def start(directory: Path | None) -> Generator[FloCluster]:
-        with ClearCluster(_NODES, _PARTITIONS, directory, settings=settings) as cluster:
+        with PlaintextCluster(_NODES, _PARTITIONS, directory, settings=settings) as cluster:
             yield FloCluster(cluster, "leaders")
 
     usual = flo(_NODES, _PARTITIONS, settings)
@@ -54,13 +54,13 @@ def check_costs(calls: int) -> dict[str, float]:
         ApiKey("admin", digest_of(admin), RIGHTS["admin"], b""),
         ApiKey("writer", digest_of(writer), RIGHTS["write"], b"shop"),
     )
-    closed = Gate()
+    closed = AccessGate()
     closed.set_table(KeyTable(1, True, keys))
     put = KvPut(b"shop", b"key", b"value")
     checks: dict[str, Callable[[], object]] = {
         "request, admin key": partial(_caller(closed, admin).refuse, put),
         "request, key of a namespace": partial(_caller(closed, writer).refuse, put),
-        "request, open cluster": partial(_caller(Gate(), None).refuse, put),
+        "request, open cluster": partial(_caller(AccessGate(), None).refuse, put),
         "presenting a key": partial(_caller(closed, None).present, writer),
     }
     costs: dict[str, float] = {}
@@ -71,7 +71,7 @@ def check_costs(calls: int) -> dict[str, float]:
     return costs
 
 
-def _caller(gate: Gate, key: bytes | None) -> Caller:
+def _caller(gate: AccessGate, key: bytes | None) -> Caller:
     caller = gate.enter("flo", Origin("127.0.0.1", is_local=True))
     if key is not None:
         caller.present(key)

@@ -10,7 +10,7 @@ from pathlib import Path
 from bench.harness.cluster_view import Replica, replicas_of
 from bench.harness.footprint import Memory, snapshots_in, written_mb
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tcp_stats import Received
+from bench.harness.tcp_stats import ReceivedBytes
 
 _LAG_S = 0.2
 """A node has caught up when it has applied everything that was committed this long ago."""
@@ -19,7 +19,7 @@ _MB = 1_000_000
 
 
 @dataclass
-class Comeback:
+class RestartTimings:
     """Measurements of a restart. Times are in seconds since the process started."""
 
     ready_s: float
@@ -39,7 +39,7 @@ class Comeback:
     """Partitions that received a snapshot; the others needed the log alone."""
 
 
-class _Watch:
+class _RestartMonitor:
     """Observations of one restarted node."""
 
     def __init__(self, cluster: MeasuredCluster, node: int, held: set[int]) -> None:
@@ -51,7 +51,9 @@ class _Watch:
         """Snapshots of the other nodes. If this node has the same one, it was sent to it."""
         self._own: set[Path] = set()
         self._memory: list[Memory] = []
-        self._received = Received(cluster.processes[node].pid, but_port=cluster.client_ports[node])
+        self._received = ReceivedBytes(
+            cluster.processes[node].pid, but_port=cluster.client_ports[node]
+        )
 
     def look(self) -> None:
         cluster = self._cluster
@@ -86,14 +88,14 @@ class _Watch:
 
     def result(
         self, *, ready_s: float, level_s: float, before: set[Path], kept: set[str]
-    ) -> Comeback:
+    ) -> RestartTimings:
         """`kept`: the folders of the states whose files were not replaced."""
         got = (self._own - before) & self._sent
         # Where states have checkpoints, a received snapshot is renamed to the state at once.
         checkpoints = self._cluster.data_dir(self._node).glob("state/*/checkpoint")
         replaced = {path.parent.name for path in checkpoints} - kept
         got |= {path for path in self._sent if path.parent.name in replaced}
-        return Comeback(
+        return RestartTimings(
             ready_s=ready_s,
             level_s=level_s,
             memory=self._memory[-1],
@@ -105,7 +107,7 @@ class _Watch:
         )
 
 
-async def start_and_watch(cluster: MeasuredCluster, node: int) -> Comeback:
+async def start_and_watch(cluster: MeasuredCluster, node: int) -> RestartTimings:
     """Starts a stopped node; returns when it has caught up. RuntimeError after a timeout."""
     with ExitStack() as stack:
         states = {
@@ -115,13 +117,13 @@ async def start_and_watch(cluster: MeasuredCluster, node: int) -> Comeback:
         return await _watch(cluster, node, states)
 
 
-async def _watch(cluster: MeasuredCluster, node: int, states: dict[str, int]) -> Comeback:
+async def _watch(cluster: MeasuredCluster, node: int, states: dict[str, int]) -> RestartTimings:
     before = snapshots_in(cluster.data_dir(node))
     held = await asyncio.to_thread(_partitions_of, cluster, node)
     begun = time.perf_counter()
     await asyncio.to_thread(cluster.start, node)
     ready_s = time.perf_counter() - begun
-    watch = _Watch(cluster, node, held)
+    watch = _RestartMonitor(cluster, node, held)
     while time.perf_counter() - begun < _GIVE_UP_S:
         committed = await asyncio.to_thread(watch.committed)
         await asyncio.to_thread(watch.look)

@@ -35,7 +35,7 @@ _TITLE = (
 _START_S = 60.0
 
 
-class Contestant(NamedTuple):
+class ClientVariant(NamedTuple):
     """One kind of client, with the paths of its package and the address of its server."""
 
     name: str
@@ -66,26 +66,26 @@ def run_client_cost(
     return rows
 
 
-def _contestants(cluster: LocalCluster, redis: str | None) -> Iterator[Contestant]:
+def _contestants(cluster: LocalCluster, redis: str | None) -> Iterator[ClientVariant]:
     endpoints = cluster.endpoints
-    yield Contestant("flo", "flo", _OURS, endpoints, (1,))
-    yield Contestant("flo.sync (threads)", "sync", _OURS, endpoints, (1,))
+    yield ClientVariant("flo", "flo", _OURS, endpoints, (1,))
+    yield ClientVariant("flo.sync (threads)", "sync", _OURS, endpoints, (1,))
     try:
         # It uses a single node, and runs the calls of one client one after the other.
         first = endpoints.split(",")[0]
-        yield Contestant(OFFICIAL_SDK, "flo", (installed(OFFICIAL_SDK),), first, (1, _MANY))
+        yield ClientVariant(OFFICIAL_SDK, "flo", (installed(OFFICIAL_SDK),), first, (1, _MANY))
     except NotInstalledError as error:
         print(f"left out: {error}")
     if redis is None:
         print("left out: redis-py, because there is no redis-server on this machine")
         return
     try:
-        yield Contestant(REDIS, "redis", (installed(REDIS),), redis, (1,))
+        yield ClientVariant(REDIS, "redis", (installed(REDIS),), redis, (1,))
     except NotInstalledError as error:
         print(f"left out: {error}")
 
 
-def _row(each: Contestant, work: cost_program.Work, repetitions: int) -> dict[str, object]:
+def _row(each: ClientVariant, work: cost_program.Work, repetitions: int) -> dict[str, object]:
     measured = [_run(each, work) for _ in range(repetitions)]
     row: dict[str, object] = {
         "client": each.name,
@@ -102,13 +102,13 @@ def _row(each: Contestant, work: cost_program.Work, repetitions: int) -> dict[st
     return row
 
 
-def _run(each: Contestant, work: cost_program.Work) -> cost_program.Measured:
+def _run(each: ClientVariant, work: cost_program.Work) -> cost_program.CpuCost:
     arguments = (each.kind, each.endpoints, *map(str, work))
     with run_apart(each.paths, cost_program.__file__, *arguments) as process:
         printed, complaints = process.communicate()
     if process.returncode:
         raise RuntimeError(f"{each.name} failed: {complaints}")
-    return cost_program.Measured(**json.loads(printed))
+    return cost_program.CpuCost(**json.loads(printed))
 
 
 @contextmanager

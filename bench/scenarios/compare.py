@@ -28,7 +28,7 @@ _NOT_OF_THE_RESULT = {"json", "plot", "page", "directory"}
 """Options that do not change what is measured."""
 
 
-class Compared(NamedTuple):
+class ComparedRow(NamedTuple):
     """One row of both files."""
 
     key: Key
@@ -73,7 +73,9 @@ def comparison(first: Sequence[Row], second: Sequence[Row]) -> str:
         f"{'':<47} {'ops/s':>20} {'ratio':>6} {'p50':>6} {'p99':>6} {'server CPU':>10}"
         f" {'units':>6}   (second / first)"
     ]
-    lines += [_line(Compared(key, firsts[key], seconds[key])) for key in firsts if key in seconds]
+    lines += [
+        _line(ComparedRow(key, firsts[key], seconds[key])) for key in firsts if key in seconds
+    ]
     for name, own, other in (("first", firsts, seconds), ("second", seconds, firsts)):
         lines += [f"{_name(key)} only in the {name} file" for key in own if key not in other]
     return "\n".join(lines)
@@ -107,7 +109,7 @@ def _name(key: Key) -> str:
     return f"{system:<10} {operation:<10} {clients:<8} {outstanding:>6} {value_bytes:>7} B"
 
 
-def _line(compared: Compared) -> str:
+def _line(compared: ComparedRow) -> str:
     ratios = compared.ratios()
     shown = [f"{ratios[name]:.2f}" if name in ratios else "-" for name in _FIGURES]
     speeds = f"{compared.first['ops_s']:,.0f} > {compared.second['ops_s']:,.0f}"

@@ -31,7 +31,7 @@ class Work(NamedTuple):
     operations: int
 
 
-class Measured(NamedTuple):
+class CpuCost(NamedTuple):
     """The cost of the measured part: CPU time of this process, user and system."""
 
     cpu_us: float
@@ -50,9 +50,9 @@ class _Meter:
     def __init__(self) -> None:
         self._cpu_s, self._begun = _cpu_s(), time.perf_counter()
 
-    def read(self, operations: int) -> Measured:
+    def read(self, operations: int) -> CpuCost:
         seconds = time.perf_counter() - self._begun
-        return Measured(1e6 * (_cpu_s() - self._cpu_s) / operations, operations / seconds)
+        return CpuCost(1e6 * (_cpu_s() - self._cpu_s) / operations, operations / seconds)
 
 
 def _cpu_s() -> float:
@@ -60,7 +60,7 @@ def _cpu_s() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-async def run_flo(endpoints: str, work: Work) -> Measured:
+async def run_flo(endpoints: str, work: Work) -> CpuCost:
     """`flo.FloClient`, the official one or ours: the same code."""
     from flo import FloClient
 
@@ -78,7 +78,7 @@ async def run_flo(endpoints: str, work: Work) -> Measured:
     return measured
 
 
-async def run_redis(endpoints: str, work: Work) -> Measured:
+async def run_redis(endpoints: str, work: Work) -> CpuCost:
     """`redis.asyncio.Redis`, which takes a connection of its pool for each call."""
     make = importlib.import_module("redis.asyncio").Redis.from_url
     clients = [cast("RedisClient", make(f"redis://{endpoints}")) for _ in range(work.clients)]
@@ -93,7 +93,7 @@ async def run_redis(endpoints: str, work: Work) -> Measured:
     return measured
 
 
-async def _measure(put: Call, calls: list[Call], work: Work) -> Measured:
+async def _measure(put: Call, calls: list[Call], work: Work) -> CpuCost:
     for key in _keys(0, min(_KEYS, work.operations)):
         await put(key)
     await _all_tasks(calls, work, work.operations // _WARM_UP_PART)
@@ -113,7 +113,7 @@ async def _all_tasks(calls: list[Call], work: Work, operations: int) -> None:
     await asyncio.gather(*(task(number) for number in range(work.concurrency)))
 
 
-def run_flo_sync(endpoints: str, work: Work) -> Measured:
+def run_flo_sync(endpoints: str, work: Work) -> CpuCost:
     """`flo.sync.FloClient`, shared by threads."""
     from flo.sync import FloClient
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.assembly.core import TICK_S
 from cluster.config.node import Limits
-from cluster.gate.ask import Ask, Asker
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.raft.types import GroupConfig
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.core import CallContext
@@ -171,7 +171,7 @@ class _CountedStore:
         self._counts["commits"] += 1
 
 
-class _Asked(NamedTuple):
+class _PendingRequest(NamedTuple):
     node: int
     body: Body
     done: Callable[[Answer], None]
@@ -182,7 +182,7 @@ class CountedCluster:
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()
-        self._asked: list[_Asked] = []
+        self._asked: list[_PendingRequest] = []
         self._steps = 0
         group = GroupConfig(0, 1, (1,))
         setup = Setup(
@@ -211,7 +211,7 @@ class CountedCluster:
 
     def ask(self, partition: int, body: Body, done: Callable[[Answer], None]) -> None:
         """Sends a request, which reaches the partition's leader in the next round."""
-        self._asked.append(_Asked(REPLICAS[partition][0], body, done))
+        self._asked.append(_PendingRequest(REPLICAS[partition][0], body, done))
 
     def round(self) -> None:
         """Delivers and processes all messages. Raises an error if a node has failed."""
@@ -240,7 +240,7 @@ class CountedCluster:
         world.clock.now += seconds
         asked, self._asked = self._asked, []
         for node, body, done in asked:
-            world.nodes[node].ask(Ask(body, _CONTEXT, Asker()), done)
+            world.nodes[node].ask(ClientRequest(body, _CONTEXT, ProtocolLimits()), done)
         for (sender, node), link in world.links.items():
             self._counts["messages"] += len(link.queue)
             self._counts["message_bytes"] += sum(map(len, link.queue))

@@ -22,7 +22,7 @@ from flo.wire.messages.run import (
     RunReport,
     RunStart,
     RunTake,
-    Served,
+    ServedFunction,
     Tasks,
 )
 from flo.wire.messages.run_ids import new_id
@@ -104,7 +104,9 @@ def _commit(name: bytes, number: int) -> Dialogue:
 def _job(name: bytes, number: int) -> Dialogue:
     slot = _slot(name)
     yield RunStart(NAMESPACE, new_id(slot, 0, number), name, PAYLOAD)
-    (task,) = cast(Tasks, (yield RunTake(NAMESPACE, slot, (Served(name),), _CONSUMER))).tasks
+    (task,) = cast(
+        Tasks, (yield RunTake(NAMESPACE, slot, (ServedFunction(name),), _CONSUMER))
+    ).tasks
     yield RunReport(NAMESPACE, task.run, task.task, 1, _CONSUMER, Next.COMPLETE.value, PAYLOAD)
 
 

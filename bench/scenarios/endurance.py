@@ -32,7 +32,7 @@ _TITLE = (
 )
 
 
-class NodeLook(TypedDict):
+class NodeSample(TypedDict):
     """One node at one moment; MB of disk, MiB of memory."""
 
     private_mib: float
@@ -42,7 +42,7 @@ class NodeLook(TypedDict):
     snapshots_mb: float
 
 
-class Second(TypedDict):
+class ClusterSample(TypedDict):
     """One observation of the cluster. Counts of puts are since the previous one, others since the
     start."""
 
@@ -55,10 +55,10 @@ class Second(TypedDict):
     snapshots: int
     """Number of snapshots taken on all nodes."""
     elections: int
-    nodes: list[NodeLook]
+    nodes: list[NodeSample]
 
 
-class _Watch:
+class _ClusterMonitor:
     """Observes the nodes; blocks."""
 
     def __init__(self, cluster: MeasuredCluster) -> None:
@@ -67,9 +67,9 @@ class _Watch:
         self._taken = 0
         self._terms_before = self._terms()
 
-    def look(self) -> tuple[int, int, list[NodeLook]]:
+    def look(self) -> tuple[int, int, list[NodeSample]]:
         """Snapshots and elections since the beginning, and the nodes."""
-        looks: list[NodeLook] = []
+        looks: list[NodeSample] = []
         for node in self._cluster.client_ports:
             names = self._names(node)
             self._taken += len(names - self._snapshots[node])
@@ -77,7 +77,7 @@ class _Watch:
             looks.append(self._look_at(node))
         return self._taken, self._terms() - self._terms_before, looks
 
-    def _look_at(self, node: int) -> NodeLook:
+    def _look_at(self, node: int) -> NodeSample:
         memory, disk = self._cluster.memory(node), self._cluster.disk_mb(node)
         return {
             "private_mib": round(memory.private, 1),
@@ -103,7 +103,7 @@ async def run_endurance(
     keys: int,
     value_bytes: int,
     outstanding: int,
-) -> list[Second]:
+) -> list[ClusterSample]:
     """Prints a table and returns what every second saw. RuntimeError when a connection ends."""
     puts = Workload.puts(keys=keys, value_bytes=value_bytes, partitions=cluster.partitions)
     await wait_until_settled(cluster)
@@ -139,9 +139,9 @@ async def _load(
 
 async def _watch(
     cluster: MeasuredCluster, seconds: float, sample: Sample, connections: list[LoadConnection]
-) -> list[Second]:
-    watch = await asyncio.to_thread(_Watch, cluster)
-    rows: list[Second] = []
+) -> list[ClusterSample]:
+    watch = await asyncio.to_thread(_ClusterMonitor, cluster)
+    rows: list[ClusterSample] = []
     sample.latencies = []
     begun = before = time.perf_counter()
     while before - begun < seconds:
@@ -171,7 +171,7 @@ async def _watch(
     return rows
 
 
-def _line(row: Second) -> str:
+def _line(row: ClusterSample) -> str:
     nodes = row["nodes"]
     return (
         f"{row['at_s'] / 60:>8.1f} {row['puts_s']:>8.0f} {row['p50_ms']:>7.1f}"

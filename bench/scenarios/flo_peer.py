@@ -11,8 +11,8 @@ from bench.harness.releases import Program
 from bench.load.operations import OPERATIONS as OF_SEVERAL_REQUESTS
 from bench.load.rows import Clients
 from bench.load.window import Sample
-from bench.load.workloads import Target, Workbench
-from bench.peers.peer import Load, Peer, Stock, version_of
+from bench.load.workloads import Target, WorkloadRunner
+from bench.peers.peer import Load, Peer, PrefillEstimator, version_of
 from flo import __version__
 
 OPERATIONS = {
@@ -44,13 +44,13 @@ class FloCluster:
         self.cpu_seconds = cluster.cpu_seconds
         self.pids = cluster.pids
         self._cluster = cluster
-        self._stock = Stock(_RATE_MAX)
-        self._workbench: Workbench | None = None
+        self._stock = PrefillEstimator(_RATE_MAX)
+        self._workbench: WorkloadRunner | None = None
 
     async def sample(self, operation: str, load: Load) -> Sample:
         await wait_until_settled(self._cluster)
         if self._workbench is None:
-            self._workbench = Workbench(self._cluster, load.value_bytes)
+            self._workbench = WorkloadRunner(self._cluster, load.value_bytes)
         target = Target(operation, self._clients, load.outstanding)
         if operation in OF_SEVERAL_REQUESTS:
             once = partial(self._workbench.sample_from, target, load.window)

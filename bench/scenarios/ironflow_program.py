@@ -18,7 +18,7 @@ _EVENT = "ticket.made"
 _LOOK_S = 0.01
 
 
-async def _work(url: str, given: program.Assignment) -> None:
+async def _work(url: str, given: program.ProgramArguments) -> None:
     notify = program.notifier(given.port)
 
     async def tell(ticket: str) -> str:
@@ -42,8 +42,8 @@ async def _work(url: str, given: program.Assignment) -> None:
     await serving
 
 
-async def _call(url: str, given: program.Assignment) -> None:
-    tally = program.Tally(given)
+async def _call(url: str, given: program.ProgramArguments) -> None:
+    tally = program.CompletionCounter(given)
 
     async def emit(ticket: str) -> bytes:
         data = Struct.from_python({"ticket": ticket})

@@ -10,7 +10,7 @@ import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from bench.load.rows import Paired, Ratio
+from bench.load.rows import PairedRatios, Ratio
 from bench.load.window import Sample
 
 Turn = Callable[[float], Sample]
@@ -68,7 +68,7 @@ class Outcome:
     """Disturbed rounds that count, as no retry was left."""
 
 
-class Alternation:
+class InterleavedMeasurement:
     """Measures one row. The first system is ours.
 
     Another system that raises one of `tolerated` drops out, and the rest go on.
@@ -166,7 +166,7 @@ def joined(turns: Sequence[Sample]) -> Sample:
     return whole
 
 
-def paired(outcome: Outcome, ours: str, theirs: str) -> Paired:
+def paired(outcome: Outcome, ours: str, theirs: str) -> PairedRatios:
     """Our figures divided by theirs, repetition by repetition."""
     pairs = list(zip(outcome.samples[ours], outcome.samples[theirs], strict=True))
 

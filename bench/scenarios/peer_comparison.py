@@ -14,11 +14,11 @@ import uvloop
 from bench.harness.calibration import calibrate
 from bench.harness.progress import Progress
 from bench.load.multi_request import RanDryError
-from bench.load.rows import Paired, Ratio, Row, line, row, title
+from bench.load.rows import PairedRatios, Ratio, Row, line, row, title
 from bench.load.window import Window
 from bench.peers import Load, Peer, PeerCluster
-from bench.scenarios.held_load import HeldLoad
-from bench.scenarios.pairing import Alternation, Outcome, Schedule, paired
+from bench.scenarios.pairing import InterleavedMeasurement, Outcome, Schedule, paired
+from bench.scenarios.pausable_load import PausableLoad
 
 TURN_S = 0.25
 _FAILURES = (OSError, RuntimeError, SubprocessError)
@@ -37,7 +37,7 @@ class Case(NamedTuple):
 
 
 @dataclass(frozen=True)
-class BesidePlan:
+class ComparisonPlan:
     """What is measured."""
 
     systems: tuple[Peer, ...]
@@ -81,7 +81,7 @@ class _Comparison:
     """Measures one row."""
 
     def __init__(
-        self, plan: BesidePlan, case: Case, systems: Sequence[_System], progress: Progress
+        self, plan: ComparisonPlan, case: Case, systems: Sequence[_System], progress: Progress
     ) -> None:
         self._plan = plan
         self._case = case
@@ -141,7 +141,8 @@ class _Comparison:
         )
 
     def _with_enough_data(self, schedule: Schedule) -> Outcome:
-        # `Stock` adds half as much again, which covers the other retries or a faster system.
+        # `PrefillEstimator` adds half as much again, which covers the other retries or a faster
+        # system.
         rounds = schedule.rounds * schedule.repetitions + schedule.retries_max / 2
         seconds = max(rounds * schedule.turn_s + schedule.warmup_s, _PILOT_S)
         for factor in _STOCKS[:-1]:
@@ -154,27 +155,29 @@ class _Comparison:
     def _alternate(
         self, schedule: Schedule, stock_s: float, tolerated: tuple[type[Exception], ...]
     ) -> Outcome:
-        loads: dict[str, HeldLoad] = {}
+        loads: dict[str, PausableLoad] = {}
         with ExitStack() as stack:
 
             def start(system: _System) -> None:
                 self._tell(f"starting the load of {system.peer.name}")
                 load = self._load(Window(stock_s, 0.0))
-                held = HeldLoad(system.cluster(), self._case.operation, load, _PREPARE_S)
+                held = PausableLoad(system.cluster(), self._case.operation, load, _PREPARE_S)
                 loads[system.peer.name] = stack.enter_context(held)
 
             self._each(start)
             for load in loads.values():
                 load.suspend()
             turns = {name: load.turn for name, load in loads.items()}
-            return Alternation(turns, schedule, os.cpu_count() or 1, tolerated).run(self._tell)
+            return InterleavedMeasurement(turns, schedule, os.cpu_count() or 1, tolerated).run(
+                self._tell
+            )
 
     def _load(self, window: Window) -> Load:
         return Load(self._case.outstanding, window, self._plan.value_bytes)
 
 
 def run_beside(
-    plan: BesidePlan,
+    plan: ComparisonPlan,
     complain: Callable[[str], object],
     keep: Callable[[list[Row]], object] = lambda _rows: None,
 ) -> list[Row]:
@@ -223,7 +226,7 @@ def _taking_part(systems: Sequence[_System], case: Case) -> list[_System]:
     return found
 
 
-def _ratios(found: Paired) -> str:
+def _ratios(found: PairedRatios) -> str:
     def median(ratio: Ratio | None) -> str:
         return f"{ratio['median']:.2f}" if ratio else "-"
 

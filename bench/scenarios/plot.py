@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
-from bench.scenarios.endurance import Second
+from bench.scenarios.endurance import ClusterSample
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -51,7 +51,7 @@ def picture(path: Path, inches: tuple[float, float]) -> "Generator[Figure]":
         figure.savefig(path, metadata={"Date": None} if path.suffix == ".svg" else None)
 
 
-def draw(rows: Sequence[Second], path: Path) -> None:
+def draw(rows: Sequence[ClusterSample], path: Path) -> None:
     """Writes the kind of picture that the name of `path` ends in, as .svg or .png.
 
     Raises CannotDrawError.
@@ -59,7 +59,7 @@ def draw(rows: Sequence[Second], path: Path) -> None:
     groups = _put_together(rows)
     minutes = [group[-1]["at_s"] / 60 for group in groups]
 
-    def line(axes: "Axes", label: str, value: Callable[[Sequence[Second]], float]) -> None:
+    def line(axes: "Axes", label: str, value: Callable[[Sequence[ClusterSample]], float]) -> None:
         axes.plot(minutes, [value(group) for group in groups], label=label, linewidth=1)
 
     with picture(path, _INCHES) as figure:
@@ -90,19 +90,19 @@ def draw(rows: Sequence[Second], path: Path) -> None:
         disk.set_xlabel("minutes")
 
 
-def _put_together(rows: Sequence[Second]) -> list[Sequence[Second]]:
+def _put_together(rows: Sequence[ClusterSample]) -> list[Sequence[ClusterSample]]:
     size = -(-len(rows) // _POINTS_MAX)
     return [rows[at : at + size] for at in range(0, len(rows), size)]
 
 
-def _mean(value: Callable[[Second], float]) -> Callable[[Sequence[Second]], float]:
+def _mean(value: Callable[[ClusterSample], float]) -> Callable[[Sequence[ClusterSample]], float]:
     return lambda group: statistics.mean(map(value, group))
 
 
-def _node(number: int, what: Column, group: Sequence[Second]) -> float:
+def _node(number: int, what: Column, group: Sequence[ClusterSample]) -> float:
     return group[-1]["nodes"][number][what]
 
 
-def _most(what: Column, group: Sequence[Second]) -> float:
+def _most(what: Column, group: Sequence[ClusterSample]) -> float:
     """The value of the node with the highest one."""
     return max(node[what] for row in group for node in row["nodes"])

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from bench.load.rows import Paired, Row
+from bench.load.rows import PairedRatios, Row
 from bench.scenarios.plot import picture
 from bench.scenarios.results import ResultsError
 
@@ -22,7 +22,7 @@ _ROOM = 1.15
 class _Line(NamedTuple):
     place: float
     label: str
-    paired: Paired
+    paired: PairedRatios
 
 
 def draw_ratios(files: Sequence[tuple[str, Sequence[Row]]], path: Path) -> None:
@@ -49,7 +49,7 @@ def draw_ratios(files: Sequence[tuple[str, Sequence[Row]]], path: Path) -> None:
 
 
 def _lines(files: Sequence[tuple[str, Sequence[Row]]]) -> list[_Line]:
-    groups: dict[str, list[tuple[int, Paired]]] = {}
+    groups: dict[str, list[tuple[int, PairedRatios]]] = {}
     for name, rows in files:
         earlier = set(groups)
         for row in rows:

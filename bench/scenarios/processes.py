@@ -18,7 +18,7 @@ _KEYS, _VALUE_BYTES = 10_000, 128
 _BEFORE_S, _AFTER_S = 1.0, 4.0
 
 
-class Spread(NamedTuple):
+class ThroughputResult(NamedTuple):
     puts_per_s: float
     cpu_us: float
     """Of all members, for each put."""
@@ -27,7 +27,7 @@ class Spread(NamedTuple):
     errors: int
 
 
-async def measure_spread(machine: Machines, outstanding: int, window: Window) -> Spread:
+async def measure_spread(machine: Machines, outstanding: int, window: Window) -> ThroughputResult:
     """Puts go to the leaders of one machine's members, as from Flo's client."""
     leaders = await machine.settled()
     readings: list[dict[int, float]] = []
@@ -45,7 +45,7 @@ async def measure_spread(machine: Machines, outstanding: int, window: Window) ->
         cpu_seconds=cpu_seconds,
     )
     busiest_s = max(seconds - readings[0].get(pid, 0.0) for pid, seconds in readings[-1].items())
-    return Spread(
+    return ThroughputResult(
         sample.per_second,
         1e6 * sample.server_cpu_s / max(1, len(sample.latencies)),
         busiest_s / sample.server_cpu_s if sample.server_cpu_s else 0.0,

@@ -16,7 +16,14 @@ from typing import TypedDict
 from bench.harness.cluster_view import leaders_of, wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.frames import NAMESPACE
-from bench.load.multi_request import Dialogue, Slot, Stage, Talk, connected, watch
+from bench.load.multi_request import (
+    Dialogue,
+    MultiplexedConnection,
+    OperationLoop,
+    TargetCluster,
+    connected,
+    watch,
+)
 from bench.load.operations import sequences_of
 from bench.load.window import Sample
 from flo import FloClient
@@ -68,7 +75,7 @@ class QueueLengthPlan:
 
 
 @dataclass
-class _Pass(Sample):
+class _MessageSample(Sample):
     """Also counts messages; `in_window` has only those of the window."""
 
     taken: int = 0
@@ -125,7 +132,7 @@ class _Bench:
     async def measure(self, lengths: tuple[int, ...]) -> list[Row]:
         """Every operation on each queue, one queue after the other in each repetition."""
         cases = list(itertools.product(self._plan.sizes, lengths))
-        passes: dict[tuple[int, int], list[_Pass]] = {case: [] for case in cases}
+        passes: dict[tuple[int, int], list[_MessageSample]] = {case: [] for case in cases}
         for _ in range(self._plan.repetitions):
             for size, length in cases:
                 await self.fill(length)
@@ -138,10 +145,10 @@ class _Bench:
     async def _ready(self, length: int) -> int:
         return (await self._client.queue.info(_name(length).decode())).ready
 
-    async def _stage(self) -> Stage:
+    async def _stage(self) -> TargetCluster:
         leaders = await leaders_of(self._cluster)
         payload = bytes(self._plan.payload_bytes)
-        return Stage(self._cluster.addresses, leaders, payload)
+        return TargetCluster(self._cluster.addresses, leaders, payload)
 
     async def _put(self, length: int, missing: int) -> None:
         stage, sample = await self._stage(), Sample()
@@ -150,19 +157,19 @@ class _Bench:
         batches = iter([_put(_name(length), stage.payload, size) for size in sizes])
         async with connected(stage) as talks:
             talk = talks[_leader(stage, length)]
-            slots = [Slot(batches, sample) for _ in range(_FILL_OUTSTANDING)]
+            slots = [OperationLoop(batches, sample) for _ in range(_FILL_OUTSTANDING)]
             for slot in slots:
                 talk.begin(slot)
             while not all(slot.ended for slot in slots):
                 await watch(talks, 0.01)
 
-    async def _pass(self, size: int, length: int) -> _Pass:
+    async def _pass(self, size: int, length: int) -> _MessageSample:
         """One warm-up and one measured window; returns when everything is acknowledged."""
-        stage, seen = await self._stage(), _Pass()
+        stage, seen = await self._stage(), _MessageSample()
         async with connected(stage) as talks:
             talk = talks[_leader(stage, length)]
             dialogues = _takes(seen, size, _name(length))
-            slots = [Slot(dialogues, seen) for _ in range(self._plan.outstanding)]
+            slots = [OperationLoop(dialogues, seen) for _ in range(self._plan.outstanding)]
             for slot in slots:
                 talk.begin(slot)
             feeding = asyncio.create_task(_feed(talk, stage.payload, _name(length), seen))
@@ -178,7 +185,7 @@ class _Bench:
         result.ready = await self._ready(length)
         return result
 
-    async def _window(self, talks: dict[int, Talk], seen: _Pass) -> None:
+    async def _window(self, talks: dict[int, MultiplexedConnection], seen: _MessageSample) -> None:
         await watch(talks, self._plan.warmup_s)
         seen.latencies.clear()
         seen.errors = 0
@@ -194,7 +201,7 @@ def _name(length: int) -> bytes:
     return b"{queue-length}-%d" % length
 
 
-def _leader(stage: Stage, length: int) -> int:
+def _leader(stage: TargetCluster, length: int) -> int:
     return stage.leaders[partition_of(NAMESPACE, _name(length), len(stage.leaders))]
 
 
@@ -202,32 +209,36 @@ def _put(name: bytes, payload: bytes, count: int) -> Dialogue:
     yield (QueueEnqueueBatch(NAMESPACE, name, (QueueItem(payload),) * count),)
 
 
-def _takes(seen: _Pass, size: int, name: bytes) -> Iterator[Dialogue]:
+def _takes(seen: _MessageSample, size: int, name: bytes) -> Iterator[Dialogue]:
     while not seen.stopping:
         yield _take(seen, size, name)
 
 
-def _take(seen: _Pass, size: int, name: bytes) -> Dialogue:
+def _take(seen: _MessageSample, size: int, name: bytes) -> Dialogue:
     (answer,) = yield (QueueDequeue(NAMESPACE, name, size, 0, _LEASE_MS),)
     taken = sequences_of(answer)
     seen.taken += len(taken)
     yield (QueueAck(NAMESPACE, name, taken),)
 
 
-async def _feed(talk: Talk, payload: bytes, name: bytes, seen: _Pass) -> None:
+async def _feed(
+    talk: MultiplexedConnection, payload: bytes, name: bytes, seen: _MessageSample
+) -> None:
     """Puts back as many messages as were taken. Refusals count as errors."""
     fed = Sample()
     while True:
         while seen.taken - seen.fed >= _FEED_BATCH:
             seen.fed += _FEED_BATCH
-            talk.begin(Slot(iter([_put(name, payload, _FEED_BATCH)]), fed))
+            talk.begin(OperationLoop(iter([_put(name, payload, _FEED_BATCH)]), fed))
         seen.errors += fed.errors
         fed.errors = 0
         await asyncio.sleep(_FEED_EVERY_S)
 
 
-def _row(plan: QueueLengthPlan, size: int, length: int, beside: int, passes: list[_Pass]) -> Row:
-    def median(value: Callable[[_Pass], float]) -> float:
+def _row(
+    plan: QueueLengthPlan, size: int, length: int, beside: int, passes: list[_MessageSample]
+) -> Row:
+    def median(value: Callable[[_MessageSample], float]) -> float:
         return statistics.median(map(value, passes))
 
     return {

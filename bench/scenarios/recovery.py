@@ -21,7 +21,7 @@ from bench.harness.footprint import distrust_states
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.closed_loop import Sample, Workload, preload
 from bench.load.paced import PacedLoad
-from bench.scenarios.catch_up import Comeback, start_and_watch
+from bench.scenarios.catch_up import RestartTimings, start_and_watch
 
 _VICTIM = 3
 _LOADED_KEYS = 50_000
@@ -134,7 +134,7 @@ async def run_recovery(
     return [await bench.measure(scenario, SCENARIOS[scenario](bench)) for scenario in scenarios]
 
 
-def _row(comeback: Comeback) -> dict[str, object]:
+def _row(comeback: RestartTimings) -> dict[str, object]:
     return {
         "ready_s": round(comeback.ready_s, 2),
         "level_s": round(comeback.level_s, 2),

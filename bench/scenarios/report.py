@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import cast
 
-from bench.scenarios.endurance import NodeLook, Second
+from bench.scenarios.endurance import ClusterSample, NodeSample
 
 
 class PageError(Exception):
@@ -37,7 +37,7 @@ def _around_marks(page: Path, name: str) -> tuple[str, str]:
     return before + begin, end + after
 
 
-def endurance_table(rows: list[Second]) -> str:
+def endurance_table(rows: list[ClusterSample]) -> str:
     """Medians over the first minute, the last minute and the seconds in which a snapshot was
     finished, and the maximum."""
     minutes = rows[-1]["at_s"] / 60
@@ -61,16 +61,16 @@ def endurance_table(rows: list[Second]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _median(value: Callable[[Second], float], rows: list[Second]) -> str:
+def _median(value: Callable[[ClusterSample], float], rows: list[ClusterSample]) -> str:
     return f"{statistics.median(map(value, rows)):,.0f}" if rows else "-"
 
 
-def _most(pick: Callable[[NodeLook], float]) -> Callable[[Second], float]:
+def _most(pick: Callable[[NodeSample], float]) -> Callable[[ClusterSample], float]:
     """The value of the node with the highest one."""
     return lambda row: max(map(pick, row["nodes"]))
 
 
-_LINES: dict[str, Callable[[Second], float]] = {
+_LINES: dict[str, Callable[[ClusterSample], float]] = {
     "puts/s": lambda row: row["puts_s"],
     "p50, ms": lambda row: row["p50_ms"],
     "p99, ms": lambda row: row["p99_ms"],

@@ -10,7 +10,7 @@ from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.progress import Progress
 from bench.load.rows import Clients, Row, line, row, title
 from bench.load.window import Sample, Window
-from bench.load.workloads import ANYWHERE, Measurable, Target, Workbench
+from bench.load.workloads import ANYWHERE, MeasurableCluster, Target, WorkloadRunner
 
 
 @dataclass(frozen=True)
@@ -22,7 +22,7 @@ class RunPlan:
     outstanding: tuple[int, ...]
     value_bytes: tuple[int, ...]
     keys: int | None
-    """None: see `Workbench`."""
+    """None: see `WorkloadRunner`."""
     repetitions: int
     window: Window
 
@@ -34,7 +34,9 @@ class RunPlan:
                 yield Target(operation, each, outstanding)
 
 
-async def run_plan(cluster: Measurable, plan: RunPlan, keep: Callable[[Row], object]) -> None:
+async def run_plan(
+    cluster: MeasurableCluster, plan: RunPlan, keep: Callable[[Row], object]
+) -> None:
     """Prints a table, and passes each complete row to `keep`.
 
     Raises RanDryError if a queue or stream had too little data, and ConnectionError if a node
@@ -52,7 +54,7 @@ async def run_plan(cluster: Measurable, plan: RunPlan, keep: Callable[[Row], obj
     progress = Progress(len(plan.value_bytes) * len(targets) * plan.repetitions)
     try:
         for value_bytes in plan.value_bytes:
-            workbench = Workbench(cluster, value_bytes, plan.keys)
+            workbench = WorkloadRunner(cluster, value_bytes, plan.keys)
             for target in targets:
                 done = await _row(workbench, target, plan, value_bytes, progress)
                 progress.clear()
@@ -63,7 +65,7 @@ async def run_plan(cluster: Measurable, plan: RunPlan, keep: Callable[[Row], obj
 
 
 async def _row(
-    workbench: Workbench, target: Target, plan: RunPlan, value_bytes: int, progress: Progress
+    workbench: WorkloadRunner, target: Target, plan: RunPlan, value_bytes: int, progress: Progress
 ) -> Row:
     operation, clients, outstanding = target
     samples: list[Sample] = []

@@ -35,7 +35,7 @@ _namespaces = count()
 
 
 @dataclass(frozen=True)
-class Scene:
+class BenchContext:
     cluster: MeasuredCluster
     client: FloClient
     namespace: str
@@ -50,13 +50,13 @@ class Scene:
 @asynccontextmanager
 async def scene_of(
     cluster: MeasuredCluster, outstanding: int, doing: Callable[[str], None]
-) -> AsyncIterator[Scene]:
+) -> AsyncIterator[BenchContext]:
     namespace = f"bench{next(_namespaces)}"
     async with FloClient(cluster.endpoints, namespace=namespace, timeout_ms=_TIMEOUT_MS) as client:
-        yield Scene(cluster, client, namespace, outstanding, doing)
+        yield BenchContext(cluster, client, namespace, outstanding, doing)
 
 
-async def projected(scene: Scene, consumer: str, emitter: str, events: int) -> Row:
+async def projected(scene: BenchContext, consumer: str, emitter: str, events: int) -> Row:
     async with _consumer(scene, consumer) as process:
         await _until_it_runs(scene, process)
         began = monotonic()
@@ -70,7 +70,7 @@ async def projected(scene: Scene, consumer: str, emitter: str, events: int) -> R
     return _rates(events, began, emitted, ended)
 
 
-async def subscribed(scene: Scene, consumer: str, subscribers: int, events: int) -> Row:
+async def subscribed(scene: BenchContext, consumer: str, subscribers: int, events: int) -> Row:
     async with _consumer(scene, consumer, subscribers, events) as process:
         assert process.stdout is not None
         ready = asyncio.ensure_future(process.stdout.readline())
@@ -85,7 +85,7 @@ async def subscribed(scene: Scene, consumer: str, subscribers: int, events: int)
         return _rates(events, began, emitted, monotonic())
 
 
-async def rebuilt(scene: Scene, consumer: str, events: int) -> Row:
+async def rebuilt(scene: BenchContext, consumer: str, events: int) -> Row:
     projections, cluster = scene.client.projections, scene.cluster
     async with _consumer(scene, consumer) as process:
         await _until_it_runs(scene, process)
@@ -122,7 +122,7 @@ def _rates(events: int, began: float, emitted: float, ended: float) -> Row:
 
 @asynccontextmanager
 async def _consumer(
-    scene: Scene, kind: str, *numbers: int
+    scene: BenchContext, kind: str, *numbers: int
 ) -> AsyncIterator[asyncio.subprocess.Process]:
     address = scene.cluster.endpoints if kind.startswith("app") else scene.url
     given = (kind, address, scene.namespace, *map(str, numbers))
@@ -142,7 +142,7 @@ def _check(process: asyncio.subprocess.Process) -> None:
         raise RuntimeError(f"the worker has ended with the exit code {process.returncode}")
 
 
-async def _until_it_runs(scene: Scene, process: asyncio.subprocess.Process) -> None:
+async def _until_it_runs(scene: BenchContext, process: asyncio.subprocess.Process) -> None:
     while True:
         _check(process)
         with suppress(NotFoundError):
@@ -151,7 +151,7 @@ async def _until_it_runs(scene: Scene, process: asyncio.subprocess.Process) -> N
         await asyncio.sleep(_LOOK_S)
 
 
-async def _check_count(scene: Scene, events: int) -> None:
+async def _check_count(scene: BenchContext, events: int) -> None:
     found = sum([state["count"] async for _, state in scene.client.projections.states(NAME)])
     if found != events:
         raise RuntimeError(f"the projection has counted {found} of {events} events")
@@ -161,7 +161,7 @@ def _data(number: int) -> dict[str, int | str]:
     return {"who": number % KEYS, "filling": _FILLING}
 
 
-async def _emit(scene: Scene, emitter: str, events: int) -> None:
+async def _emit(scene: BenchContext, emitter: str, events: int) -> None:
     client = scene.client
     async with AsyncIronflowRPC(scene.url, environment=scene.namespace) as rpc:
         ways: dict[str, Callable[[int], Awaitable[object]]] = {
@@ -180,7 +180,7 @@ async def _emit(scene: Scene, emitter: str, events: int) -> None:
         await asyncio.gather(*[lane(shared) for _ in range(scene.outstanding)])
 
 
-async def _fill(scene: Scene, events: int) -> None:
+async def _fill(scene: BenchContext, events: int) -> None:
     """With the records that emits would make, many in a request."""
     gateway = scene.client.runs._gateway
     for first in range(0, events, _AT_ONCE):

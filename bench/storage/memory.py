@@ -13,7 +13,7 @@ from bench.harness.cluster_view import ask, replicas_of
 from bench.harness.footprint import resident_of
 from bench.load.frames import NAMESPACE
 from bench.load.window import Sample
-from bench.storage.lab import VALUE_BYTES, VICTIM, Lab
+from bench.storage.environment import VALUE_BYTES, VICTIM, StorageBench
 from bench.storage.nodes import MB, catch_up, io_of
 from flo.wire.connection import ClientConnection
 from flo.wire.messages.core import KvGet, KvScan, Page, Ping
@@ -22,7 +22,7 @@ _PING_EVERY_S = 0.02
 _PAGE_KEYS = 1_000
 
 
-async def gets(lab: Lab) -> None:
+async def gets(lab: StorageBench) -> None:
     async with _watched(lab, lab.cluster.processes):
         before = _from_disk_mb(lab)
         keys = lab.keys.random_for(lab.plan.seconds)
@@ -30,14 +30,14 @@ async def gets(lab: Lab) -> None:
         _note_load(lab, sample, _from_disk_mb(lab) - before)
 
 
-async def overwrites(lab: Lab) -> None:
+async def overwrites(lab: StorageBench) -> None:
     async with _watched(lab, lab.cluster.processes):
         before = _from_disk_mb(lab)
         sample = await lab.put(lab.keys.random_for(lab.plan.seconds))
         _note_load(lab, sample, _from_disk_mb(lab) - before)
 
 
-async def scan(lab: Lab) -> None:
+async def scan(lab: StorageBench) -> None:
     async with _watched(lab, lab.cluster.processes):
         begun, keys, cursor = time.perf_counter(), 0, b""
         while (seconds := time.perf_counter() - begun) < lab.plan.seconds:
@@ -47,7 +47,7 @@ async def scan(lab: Lab) -> None:
         lab.note("rate", keys * VALUE_BYTES / MB / seconds, "MB/s")
 
 
-async def copy(lab: Lab) -> None:
+async def copy(lab: StorageBench) -> None:
     cluster = lab.cluster
     await asyncio.to_thread(cluster.kill, VICTIM)
     await asyncio.to_thread(shutil.rmtree, cluster.data_dir(VICTIM))
@@ -57,16 +57,16 @@ async def copy(lab: Lab) -> None:
         lab.note("copies", copies)
 
 
-MEMORY_ROWS: dict[str, Callable[[Lab], Awaitable[None]]] = {
+MEMORY_ROWS: dict[str, Callable[[StorageBench], Awaitable[None]]] = {
     row.__name__: row for row in (gets, scan, overwrites, copy)
 }
 
 
-def _from_disk_mb(lab: Lab) -> float:
+def _from_disk_mb(lab: StorageBench) -> float:
     return sum(io_of(lab.cluster, node).from_disk for node in lab.cluster.processes)
 
 
-def _note_load(lab: Lab, sample: Sample, from_disk_mb: float) -> None:
+def _note_load(lab: StorageBench, sample: Sample, from_disk_mb: float) -> None:
     lab.note("rate", sample.per_second, "/s")
     lab.note("p99", sample.percentile_ms(99), "ms")
     lab.note("refused", sample.errors)
@@ -74,7 +74,7 @@ def _note_load(lab: Lab, sample: Sample, from_disk_mb: float) -> None:
 
 
 @asynccontextmanager
-async def _watched(lab: Lab, nodes: Iterable[int]) -> AsyncGenerator[None]:
+async def _watched(lab: StorageBench, nodes: Iterable[int]) -> AsyncGenerator[None]:
     """Notes the stalls of these nodes, and the elections in the partitions that prefer them. The
     other partitions go back to their node when it returns."""
     ports = {node: lab.cluster.client_ports[node] for node in nodes}

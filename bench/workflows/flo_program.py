@@ -49,7 +49,7 @@ async def _local_steps(ctx: Context, ticket: str) -> str:
     return ticket
 
 
-async def _work(client: FloClient, given: program.Assignment, name: str) -> None:
+async def _work(client: FloClient, given: program.ProgramArguments, name: str) -> None:
     app = App(edition=2)
     if given.workload == "event":
         notify_of_completions(client, given.port)
@@ -61,8 +61,8 @@ async def _work(client: FloClient, given: program.Assignment, name: str) -> None
     await serve(client, app, given)
 
 
-async def _call(client: FloClient, given: program.Assignment, name: str) -> None:
-    tally = program.Tally(given)
+async def _call(client: FloClient, given: program.ProgramArguments, name: str) -> None:
+    tally = program.CompletionCounter(given)
 
     async def emit(ticket: str) -> str:
         await client.emit(_EVENT, ticket)
@@ -86,7 +86,7 @@ async def _call(client: FloClient, given: program.Assignment, name: str) -> None
     tally.save(completed / STEPS if unit is run_workflow else completed)
 
 
-async def _main(given: program.Assignment) -> None:
+async def _main(given: program.ProgramArguments) -> None:
     async with FloClient(given.address, namespace=NAMESPACE) as client:
         name = function_name(given.workload, client.runs._gateway.partition_count)
         await (_work if given.role == "worker" else _call)(client, given, name)

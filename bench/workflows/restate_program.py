@@ -58,7 +58,7 @@ def _app(workload: str) -> object:
     return restate.app([workflow, actions])
 
 
-async def _work(given: program.Assignment) -> None:
+async def _work(given: program.ProgramArguments) -> None:
     _, admin, port = map(int, given.address.split(","))
     server = import_module("granian.server.embed").Server(
         _app(given.workload), _HOST, port, interface="asginl", backlog=1024, log_enabled=False
@@ -75,8 +75,8 @@ async def _work(given: program.Assignment) -> None:
     await serving
 
 
-async def _call(given: program.Assignment) -> None:
-    tally, ingress = program.Tally(given), int(given.address.partition(",")[0])
+async def _call(given: program.ProgramArguments) -> None:
+    tally, ingress = program.CompletionCounter(given), int(given.address.partition(",")[0])
     free = [await asyncio.open_connection(_HOST, ingress) for _ in range(given.outstanding)]
 
     async def unit(ticket: str) -> str:

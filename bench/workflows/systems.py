@@ -7,7 +7,7 @@ from bench.harness.isolated_env import installed_from_conda, installed_from_npm
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import Servers
 from bench.runs import systems as runs
-from bench.runs.systems import Backend, Place, System
+from bench.runs.systems import Backend, ServerSetup, System
 from bench.workflows import dbos_program, flo_program, restate_program, temporal_program
 
 _UVLOOP = "uvloop==0.24.0"
@@ -33,7 +33,7 @@ tokio-console-bind-address = "127.0.0.1:{4}"
 
 
 @contextmanager
-def _temporal(place: Place) -> Generator[Backend]:
+def _temporal(place: ServerSetup) -> Generator[Backend]:
     program = installed_from_conda(f"temporalio-cli={_TEMPORAL_CLI}") / "temporal"
     with Servers("temporal", place.directory) as servers:
         port = free_ports(1)[0]
@@ -50,7 +50,7 @@ def _temporal(place: Place) -> Generator[Backend]:
 
 
 @contextmanager
-def _restate(place: Place) -> Generator[Backend]:
+def _restate(place: ServerSetup) -> Generator[Backend]:
     packages = installed_from_npm(f"@restatedev/restate-server@{_RESTATE}")
     program = next(packages.glob("@restatedev/restate-server-*/bin/restate-server"), None)
     if program is None:

@@ -25,7 +25,7 @@ class _Workflow:
         return ticket
 
 
-async def _work(given: program.Assignment) -> None:
+async def _work(given: program.ProgramArguments) -> None:
     workflow, workers = import_module("temporalio.workflow"), import_module("temporalio.worker")
     workflow.run(_Workflow.run)
     pollers = workers.PollerBehaviorSimpleMaximum(int(given.tuning["pollers"]))
@@ -41,9 +41,9 @@ async def _work(given: program.Assignment) -> None:
         await asyncio.Event().wait()
 
 
-async def _call(given: program.Assignment) -> None:
+async def _call(given: program.ProgramArguments) -> None:
     client = await import_module("temporalio.client").Client.connect(given.address)
-    tally, steps = program.Tally(given), STEPS_BY_WORKLOAD.get(given.workload, 0)
+    tally, steps = program.CompletionCounter(given), STEPS_BY_WORKLOAD.get(given.workload, 0)
     await tally.drive_async(
         lambda ticket: client.execute_workflow(
             _NAME, args=(ticket, steps), id=uuid4().hex, task_queue=_NAME

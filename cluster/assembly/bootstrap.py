@@ -8,15 +8,15 @@ from dataclasses import replace
 from typing import Final
 
 from cluster.config.node import NodeConfig
+from cluster.control.bootstrap_config import DEFAULT_PARTITION_COUNT, BootstrapParameters
 from cluster.control.data_directory import DataDirectory
 from cluster.control.directory_files import NewDirectory, is_founded, read_founding, read_standing
-from cluster.control.founding import DEFAULT_PARTITION_COUNT, FoundingParameters
-from cluster.control.joining import REFUSED, WELCOME, Applicant, Welcome, welcome_of
+from cluster.control.joining import REFUSED, WELCOME, JoinRequest, JoinResponse, welcome_of
 from cluster.control.placement import effective_replication
 from cluster.errors import NodeRemovedError, StartError, removed_message
 from cluster.levels import MEMBERS, NEWEST, release_of
-from cluster.peers.guests import GUEST, Visit
 from cluster.peers.identity import Identity
+from cluster.peers.join_connections import GUEST, OutgoingJoin
 from cluster.peers.secret import secret_fingerprint
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.util.addresses import (
@@ -49,7 +49,7 @@ async def join(config: NodeConfig) -> None:
     await check_address_free(config.peer_listen, "--peer-listen")
     try:
         with closing(NewDirectory(config.data_dir)) as directory:
-            welcome = await _Asking(config, directory.incarnation).until_answered()
+            welcome = await _JoinClient(config, directory.incarnation).until_answered()
             directory.complete(welcome)
     except DataDirectoryError as error:
         raise StartError(str(error)) from error
@@ -69,7 +69,7 @@ def open_directory(config: NodeConfig) -> tuple[NodeConfig, DataDirectory]:
         )
     own, founds = settled(_with_own_share(config))
     partition_count, replication = config._given
-    parameters = FoundingParameters(
+    parameters = BootstrapParameters(
         members=config.members,
         replication=replication,
         partition_count=partition_count,
@@ -142,7 +142,7 @@ async def check_address_free(address: Address, option: str) -> None:
     """A member that cannot start would have to be removed again."""
     loop = asyncio.get_running_loop()
     try:
-        server = await listen(loop, _HangUp, address.host, address.port)
+        server = await listen(loop, _RejectingProtocol, address.host, address.port)
     except (OSError, UnicodeError) as error:
         raise StartError(
             f"cannot listen on {address}: {error}. Stop what listens there, or choose another"
@@ -151,12 +151,12 @@ async def check_address_free(address: Address, option: str) -> None:
     await stop_listening(server)
 
 
-class _HangUp(asyncio.Protocol):
+class _RejectingProtocol(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         transport.close()
 
 
-class _Asking:
+class _JoinClient:
     """Asks the given nodes in turn."""
 
     def __init__(self, config: NodeConfig, incarnation: str) -> None:
@@ -168,20 +168,20 @@ class _Asking:
         )
         # A machine with one member needs no name, and so no new level.
         machine = config.machine if config.member or config.member_count > 1 else ""
-        self._question = Applicant(
+        self._question = JoinRequest(
             own.node_id, own.address, config.own_zone, machine, config.member, config.member_count
         ).to_message()
         self._hang_ups = dict.fromkeys(self._addresses, 0)
         self._told: dict[Address, tuple[str, float]] = {}
 
-    async def until_answered(self) -> Welcome:
+    async def until_answered(self) -> JoinResponse:
         logger.info("asking %s to let this node join", ", ".join(map(str, self._addresses)))
         now = asyncio.get_running_loop().time
         begun_at, pause_s = now(), _PAUSE_FIRST_S
         while True:
             for address in self._addresses:
                 outcome = await self._ask(address)
-                if isinstance(outcome, Welcome):
+                if isinstance(outcome, JoinResponse):
                     return outcome
                 told, again_at = self._told.get(address, ("", 0.0))
                 if outcome != told or now() >= again_at:
@@ -191,10 +191,10 @@ class _Asking:
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _PAUSE_MAX_S)
 
-    async def _ask(self, address: Address) -> Welcome | str:
+    async def _ask(self, address: Address) -> JoinResponse | str:
         """The answer, or why there is none yet. Raises StartError."""
         hang_ups, self._hang_ups[address] = self._hang_ups[address], 0
-        visit = Visit(self._identity, self._secret, self._question, hang_ups)
+        visit = OutgoingJoin(self._identity, self._secret, self._question, hang_ups)
         try:
             await visit.ask(address)
         except (OSError, UnicodeError) as error:
@@ -215,7 +215,7 @@ class _Asking:
             raise StartError(f"cannot join {address}: {problem}")
         return problem
 
-    def _problem(self, visit: Visit, address: Address) -> str:
+    def _problem(self, visit: OutgoingJoin, address: Address) -> str:
         """Why a handshake has failed."""
         handshake = visit.link.handshake
         if handshake.peer is not None and handshake.peer.level < MEMBERS:

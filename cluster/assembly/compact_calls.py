@@ -14,11 +14,11 @@ from flo.wire.shapes import Blob, Int
 if TYPE_CHECKING:
     from cluster.backup.node_calls import NodeCalls, Tell
     from cluster.control.topology import Topology
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import DoneCallback
     from cluster.services.router import Router
-    from cluster.upkeep.reclaiming import Reclaiming
+    from cluster.upkeep.reclaiming import SpaceReclaimer
 
 _CODE: Final = OP_OF_REQUEST[NodeCompact].code
 _ANSWER_S: Final = 3.0
@@ -29,7 +29,7 @@ class CompactCalls:
         self,
         topology: Topology,
         partitions: dict[int, Partition],
-        reclaiming: Reclaiming,
+        reclaiming: SpaceReclaimer,
         calls: NodeCalls,
         router: Router,
     ) -> None:
@@ -42,7 +42,7 @@ class CompactCalls:
         calls.serve(_CODE, COMPACT, self._serve, *fields, needs="compaction needs Flo 0.14.0")
         router.serve(NodeCompact, self._ask)
 
-    def _ask(self, asked: Ask, done: DoneCallback) -> None:
+    def _ask(self, asked: ClientRequest, done: DoneCallback) -> None:
         body = cast(NodeCompact, asked.body)
         held = [number for number, nodes in self._topology.groups.items() if body.node in nodes]
         if body.node not in self._topology.document.nodes:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from cluster.assembly.compact_calls import CompactCalls
 from cluster.assembly.members import Members
-from cluster.assembly.partition_factory import PartitionMaker
+from cluster.assembly.partition_factory import PartitionFactory
 from cluster.assembly.status import NodeDescription
 from cluster.backup.repairs import Repairs
 from cluster.backup.service import Backups
@@ -25,20 +25,20 @@ from cluster.control.upgrade import Upgrade
 from cluster.gate.admission import Admission
 from cluster.levels import ACCESS, CHECKPOINTS, LARGE_REDIS, LEVELS
 from cluster.membership.leadership import Leadership
-from cluster.partition.alarm import Alarm
+from cluster.partition.alarm import WakeupTimer
 from cluster.partition.cluster_usage import ClusterUsage
-from cluster.partition.postman import Postman
+from cluster.partition.outbox_relay import OutboxRelay
 from cluster.partition.space_admission import DiskBudget
-from cluster.partition.storing import Storing
-from cluster.partition.ticking import Ticking
-from cluster.partition.turn import Turns
+from cluster.partition.storing import StoreScheduler
+from cluster.partition.ticking import Ticker
+from cluster.partition.turn import SyncSendLoop
 from cluster.primitives.runs.posts import POSTED
 from cluster.raft.types import GroupConfig
+from cluster.routing.cursor_cache import CursorCache
 from cluster.routing.dispatch import Dispatcher
-from cluster.routing.forwarding import Forwarding
-from cluster.routing.kept_cursors import KeptCursors
+from cluster.routing.forwarding import CallForwarder
 from cluster.routing.notifications import Notifications
-from cluster.services.access import Access, gate_of
+from cluster.services.access import ApiKeySync, gate_of
 from cluster.services.access_calls import AccessCalls
 from cluster.services.router import Router
 from cluster.services.scan_cursors import ScanCursors
@@ -46,14 +46,14 @@ from cluster.services.usage_reports import UsageReports
 from cluster.storage.files import DiskFailed, free_bytes, is_disk_failure
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_errors import WalFailed
-from cluster.upkeep.checkpointing import Checkpointing
+from cluster.upkeep.checkpointing import CheckpointScheduler
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import INSTALLING, Compaction
-from cluster.upkeep.lull import Lull
-from cluster.upkeep.metering import Metering
-from cluster.upkeep.reclaiming import Reclaiming
-from cluster.upkeep.reserve import Reserve
-from cluster.util.clock import Pauses
+from cluster.upkeep.idle_detector import IdleDetector
+from cluster.upkeep.metering import UsageScanScheduler
+from cluster.upkeep.reclaiming import SpaceReclaimer
+from cluster.upkeep.reserve import DiskReserve
+from cluster.util.clock import PauseDetector
 from flo._version import full_version
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from cluster.config.node import NodeConfig
-    from cluster.control.devices import Data, Devices
+    from cluster.control.devices import NodeEnvironment, NodeStorage
     from cluster.control.topology import Topology
     from cluster.levels import Level
     from cluster.membership.peer_handler import NodePeerHandler
@@ -78,7 +78,7 @@ IDLE_TICK_S = 0.08
 _OPEN_AGAIN_S = 5.0
 
 
-class Assembly:
+class NodeAssembly:
     """A node without its sockets. Call `tick` often; it calls `on_failure` if the node has to stop.
 
     Without `control` it has no control partition and no keys. `group_config` and `transfer_config`
@@ -89,8 +89,8 @@ class Assembly:
         self,
         config: NodeConfig,
         topology: Topology,
-        data: Data,
-        devices: Devices,
+        data: NodeStorage,
+        devices: NodeEnvironment,
         handler: NodePeerHandler,
         *,
         on_failure: Callable[[BaseException], None],
@@ -109,7 +109,7 @@ class Assembly:
         self.timing, self.duplicates = handler.timing, handler.duplicates
         self._on_failure = on_failure
         group_config = group_config or GroupConfig(0, config.node_id, (config.node_id,))
-        self._maker = PartitionMaker(
+        self._maker = PartitionFactory(
             topology,
             data,
             devices,
@@ -120,14 +120,14 @@ class Assembly:
         )
         self.election_log = self._maker.election_log
         self._clock = devices.clock
-        self._pauses = Pauses(devices.clock, pause_s=IDLE_TICK_S + 4 * TICK_S)
+        self._pauses = PauseDetector(devices.clock, pause_s=IDLE_TICK_S + 4 * TICK_S)
         self._control = control
         self._open_control_at = 0.0
         self.groups: dict[int, Partition] = {}
         """All replicas of this node."""
         self.partitions: dict[int, Partition] = {}
         """Those that clients and operators see: all but the control partition."""
-        self.access: Access | None = None
+        self.access: ApiKeySync | None = None
         self._assemble(levels)
         self._route(self._serve(), keyring or Keyring())
         self.members.serve(self.router)
@@ -136,7 +136,7 @@ class Assembly:
         self.repairs = Repairs(topology, self, calls, pulses, config.data_dir)
         participant = Participant(self.groups, calls, self.repairs, devices)
         self.comparisons = Comparisons(topology, self, calls, participant, pulses)
-        self.reclaiming = Reclaiming(
+        self.reclaiming = SpaceReclaimer(
             self.partitions,
             self.compaction,
             devices.clock,
@@ -148,7 +148,7 @@ class Assembly:
     def _assemble(self, levels: Sequence[Level]) -> None:
         """Creates the partitions and their background work."""
         config, data, devices, clock = self._config, self._data, self._devices, self._clock
-        self.turns = Turns(
+        self.turns = SyncSendLoop(
             wal=data.wal,
             network=devices.network,
             clock=clock,
@@ -159,13 +159,13 @@ class Assembly:
             timing=self.timing,
         )
         self._assemble_upkeep()
-        self._ticking = Ticking(
+        self._ticking = Ticker(
             self.groups, self._handler.pulses, self.turns, devices.network, clock
         )
-        self.lull = Lull(clock)
+        self.lull = IdleDetector(clock)
         self.usage = ClusterUsage(self._topology.partition_count)
-        self.metering = Metering(self.partitions, clock)
-        self.storing = Storing(self.groups, clock)
+        self.metering = UsageScanScheduler(self.partitions, clock)
+        self.storing = StoreScheduler(self.groups, clock)
         self.upgrade = Upgrade(
             config.node_id,
             self._topology.document.nodes,
@@ -193,8 +193,8 @@ class Assembly:
     def _assemble_upkeep(self) -> None:
         config, data, devices, clock = self._config, self._data, self._devices, self._clock
         self.disk_budget = DiskBudget()
-        self.reserve: Reserve | None = None
-        self.checkpointing = Checkpointing(
+        self.reserve: DiskReserve | None = None
+        self.checkpointing = CheckpointScheduler(
             self.groups,
             data.checkpoints_of,
             clock=clock,
@@ -222,7 +222,7 @@ class Assembly:
         """Creates what runs requests, for this node's clients and for other nodes."""
         config, devices = self._config, self._devices
         admission = Admission(config.limits, gate_of(config, devices.clock), self._maker.memory)
-        self.forwarding = Forwarding(
+        self.forwarding = CallForwarder(
             devices.network,
             self.groups,
             flush_soon=Flusher(devices).flush_soon,
@@ -242,7 +242,7 @@ class Assembly:
         )
         self.dispatcher.overtime.on_sign = self._handler.pulses.expect_pauses
         admission.large_redis.level = self._highest_level
-        self.postman = Postman(
+        self.postman = OutboxRelay(
             self.partitions, self.dispatcher, devices.clock, config.limits.batch_bytes_max
         )
         calls = self._handler.calls
@@ -276,7 +276,7 @@ class Assembly:
             self._connect(partition)
         keys: AccessCalls | None = None
         if self._control is not None:
-            self.access = Access(
+            self.access = ApiKeySync(
                 admission.gate,
                 self._control,
                 devices,
@@ -312,7 +312,7 @@ class Assembly:
             access=self.access,
             on_control=self._join_control,
         )
-        self.cursors = KeptCursors(config.node_id, devices.rng, self._handler.calls)
+        self.cursors = CursorCache(config.node_id, devices.rng, self._handler.calls)
         self.router = Router(
             self.dispatcher,
             partition_count=self._topology.partition_count,
@@ -351,7 +351,7 @@ class Assembly:
         if CONTROL in self.groups or self._control is None or now < self._open_control_at:
             return
         if not self._data.directory.is_founder:
-            return  # `Hosting` creates it.
+            return  # `ReplicaManager` creates it.
         try:
             self._control.open_control()
             partition = self._add(CONTROL)
@@ -377,7 +377,7 @@ class Assembly:
             partition.waiting.watchers[POSTED] = look
             Notifications(self._handler.broadcast, self._config.redis_databases).connect(partition)
         if self._devices.call_later is not None:
-            Alarm(partition, self.turns, self._devices.call_later)
+            WakeupTimer(partition, self.turns, self._devices.call_later)
 
     def _leader_changed(self, partition: int, leader: NodeId) -> None:
         if leader == self._config.node_id:
@@ -445,7 +445,7 @@ class Assembly:
     def keep_reserve(self) -> None:
         """Begins to watch the free space; simulations have no disk to measure."""
         reports, wal = self._handler.reports, self._data.wal
-        self.reserve = Reserve(self._config, self, wal, reports, clock=self._clock)
+        self.reserve = DiskReserve(self._config, self, wal, reports, clock=self._clock)
         self.reserve.look()
 
     @property

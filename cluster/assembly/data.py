@@ -11,7 +11,7 @@ initialized                  the write-ahead log has existed: if it is missing, 
 crash                        the stack of a crash (`cluster/storage/crash_file.py`)
 log.marks                    how far it has been synced (`cluster/storage/log_marks.py`)
 *.spare.json                 copies (`cluster/control/spare_files.py`)
-damaged-N/, set-aside.json   data that had lost entries (`cluster/control/set_aside.py`)
+damaged-N/, set-aside.json   data that had lost entries (`cluster/control/quarantine.py`)
 wal/                         the log of all partitions
 state/NNNN/                  the LMDB state of partition NNNN; 65535 is the control partition
 snapshots/NNNN/              its snapshot, if it has one (`cluster/storage/snapshots.py`)
@@ -39,7 +39,7 @@ from cluster.control.topology import CONTROL
 from cluster.errors import DataDamagedError, LogLostError, StartError
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS, NEWEST
 from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
-from cluster.partition.store_pace import Rest, StorePace
+from cluster.partition.store_throttle import StoreCooldown, StoreThrottle
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
@@ -48,7 +48,7 @@ from cluster.storage.copy_check import CopyChecker
 from cluster.storage.crash_file import CrashFile
 from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path, volume_bytes
 from cluster.storage.lmdb_store import LmdbStore
-from cluster.storage.log_marks import LogMarks, open_marks
+from cluster.storage.log_marks import SyncPositions, open_marks
 from cluster.storage.missing_store import MissingStore
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import DiskSnapshots, SnapshotDamaged
@@ -101,15 +101,15 @@ class NodeData:
         """The partitions whose snapshot has become their state, which is not open yet."""
         self._path = config.data_dir
         self._storage: DiskStorage | None = None
-        self.marks = LogMarks(None)
+        self.marks = SyncPositions(None)
         try:
             self.config, self.directory = open_directory(config)
             """The settings with what the directory tells: id, partitions and replication."""
         except (DataDirectoryError, PlacementError) as refused:
             raise StartError(str(refused)) from refused
         self._partition_count = count = self.directory.founding.partition_count
-        self._paces: dict[int, StorePace] = {}
-        self._rest = Rest()
+        self._paces: dict[int, StoreThrottle] = {}
+        self._rest = StoreCooldown()
         self._crash = self._watch_crashes()
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
@@ -201,13 +201,13 @@ class NodeData:
             self._add(CONTROL)
 
     def create_replica(self, number: int, replica_number: int) -> None:
-        """See `cluster.control.devices.Data`."""
+        """See `cluster.control.devices.NodeStorage`."""
         self.detach_replica(number)()
         self._add(number)
         self.directory.set_replica(number, replica_number)
 
     def detach_replica(self, number: int) -> Callable[[], None]:
-        """See `cluster.control.devices.Data`."""
+        """See `cluster.control.devices.NodeStorage`."""
         replica, store = self.replicas.pop(number, None), self._stores.pop(number, None)
         self.snapshots.pop(number, None)
         self._moved.discard(number)
@@ -290,7 +290,7 @@ class NodeData:
         return sum(store.live_bytes for store in list(self._stores.values()))
 
     def checkpoints_of(self, number: int) -> "Checkpoints | None":
-        """See `cluster.control.devices.Data`."""
+        """See `cluster.control.devices.NodeStorage`."""
         store = self._stores.get(number)
         return None if store is None or self.directory.level < CHECKPOINTS else store.checkpoints
 
@@ -512,7 +512,7 @@ class NodeData:
                     self._check_pages(number, store)
                 machine = new_machine(partition=number, partition_count=self._partition_count)
                 store.read_ahead.member_count = self.config.member_count
-                pace = self._paces[number] = StorePace(
+                pace = self._paces[number] = StoreThrottle(
                     UNSTORED_BYTES_MAX, SystemClock(), self._rest
                 )
                 self._share_unstored()

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.assembly.bootstrap import RESTORING
 from cluster.assembly.data import NodeData
-from cluster.control import holdings
+from cluster.control import local_replicas
 from cluster.control.directory_files import (
     FOUNDING_FILE,
     PEERS_FILE,
@@ -16,7 +16,7 @@ from cluster.control.directory_files import (
     read_members,
 )
 from cluster.control.document import CONTROL, founding_document
-from cluster.control.set_aside import is_interrupted, set_aside
+from cluster.control.quarantine import is_interrupted, set_aside
 from cluster.control.spare_files import restore_from_spares
 from cluster.errors import LogLostError, StartError
 from cluster.storage.sealed_files import DataDirectoryError, is_damaged
@@ -90,7 +90,7 @@ def _identity_damage(data_dir: Path) -> str:
     """Without these files, a node does not know under which ids it has voted, or whom to refuse."""
     if not is_founded(data_dir) or (data_dir / RESTORING).exists():
         return ""
-    paths, replicas = [data_dir / PEERS_FILE], data_dir / holdings.FILE
+    paths, replicas = [data_dir / PEERS_FILE], data_dir / local_replicas.FILE
     if read_founding_file(data_dir / FOUNDING_FILE).get("has_holdings") or replicas.exists():
         paths.append(replicas)
     return next((f"{each} is damaged or missing" for each in paths if is_damaged(each)), "")

@@ -22,7 +22,7 @@ from flo._util.system import sync_file
 logger = logging.getLogger("flo.node")
 
 
-class Roster(NamedTuple):
+class MemberNumbers(NamedTuple):
     """The numbers of the members to run."""
 
     present: list[int]
@@ -39,14 +39,14 @@ class Roster(NamedTuple):
         return not any(self.numbers)
 
 
-def roster_of(data_dir: Path, processes: int) -> Roster:
+def roster_of(data_dir: Path, processes: int) -> MemberNumbers:
     """Members with data run whatever `processes` says: the cluster counts on their replicas."""
     try:
         others = [at for at, path in member_directories(data_dir).items() if is_founded(path)]
     except OSError:
-        return Roster([0], list(range(1, processes)))  # Member 0 will say what is wrong.
+        return MemberNumbers([0], list(range(1, processes)))  # Member 0 will say what is wrong.
     if not others and processes == 1:
-        return Roster([0], [])
+        return MemberNumbers([0], [])
     present: list[int] = []
     for number in [0, *others]:
         path = member_directory(data_dir, number)
@@ -68,7 +68,7 @@ def roster_of(data_dir: Path, processes: int) -> Roster:
             " machine gets no new or emptied member: remove the rest with `flo cluster remove"
             " NODE --machine`, and join again with an empty data directory"
         )
-    return Roster(present, new if 0 in present else [])
+    return MemberNumbers(present, new if 0 in present else [])
 
 
 def check_distinct(data_dir: Path, numbers: Sequence[int]) -> None:

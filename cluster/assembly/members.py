@@ -6,11 +6,11 @@ import logging
 from typing import TYPE_CHECKING
 
 from cluster.control.document import CONTROL
-from cluster.control.hosting import Hosting
-from cluster.control.steering import Steering
+from cluster.control.hosting import ReplicaManager
+from cluster.control.reconfiguration import ReplicaReconfiguration
 from cluster.errors import NodeFailedError, NodeRemovedError, removed_message
 from cluster.membership.member_calls import MemberCalls
-from cluster.membership.reconciler import Steward
+from cluster.membership.reconciler import MembershipReconciler
 from cluster.membership.registry import Registry
 from cluster.peers.identity import RefusalCode
 from cluster.storage.sealed_files import DataDirectoryError
@@ -18,11 +18,11 @@ from cluster.storage.sealed_files import DataDirectoryError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.assembly.core import Assembly
-    from cluster.control.devices import Data, Devices
+    from cluster.assembly.core import NodeAssembly
+    from cluster.control.devices import NodeEnvironment, NodeStorage
     from cluster.control.topology import Topology
     from cluster.membership.peer_handler import NodePeerHandler
-    from cluster.peers.identity import Refused
+    from cluster.peers.identity import PeerRefusal
     from cluster.raft.types import NodeId
     from cluster.services.audit import Audit
     from cluster.services.router import Router
@@ -36,9 +36,9 @@ class Members:
     def __init__(
         self,
         topology: Topology,
-        data: Data,
-        devices: Devices,
-        parts: Assembly,
+        data: NodeStorage,
+        devices: NodeEnvironment,
+        parts: NodeAssembly,
         *,
         handler: NodePeerHandler,
         audit: Audit | None,
@@ -52,8 +52,8 @@ class Members:
         self._parts = parts
         self._on_failure = on_failure
         self._has_ended = False
-        self.hosting = Hosting(topology, data, devices, parts, has_control=audit is not None)
-        self.steering = Steering(
+        self.hosting = ReplicaManager(topology, data, devices, parts, has_control=audit is not None)
+        self.steering = ReplicaReconfiguration(
             topology,
             parts.groups,
             devices.clock,
@@ -63,7 +63,7 @@ class Members:
             on_committed=handler.configurations.tell,
         )
         self.registry: Registry | None = None
-        self._steward: Steward | None = None
+        self._steward: MembershipReconciler | None = None
         if audit is not None:
             self.registry = Registry(
                 topology,
@@ -74,7 +74,9 @@ class Members:
                 audit=audit,
                 open_control=parts.want_control,
             )
-            self._steward = Steward(topology, parts.groups, self.registry, zone, machine)
+            self._steward = MembershipReconciler(
+                topology, parts.groups, self.registry, zone, machine
+            )
         handler.configurations.network = devices.network
         handler.on_refusal = self._refused
         topology.on_document.append(self._adopted)
@@ -124,7 +126,7 @@ class Members:
         if parts.access is not None:
             parts.access.peers = tuple([at for at in document.nodes if at != topology.node_id])
 
-    def _refused(self, node_id: NodeId, refused: Refused) -> bool:
+    def _refused(self, node_id: NodeId, refused: PeerRefusal) -> bool:
         if refused.code == RefusalCode.REMOVED:
             self._end_removed()
             return True

@@ -11,29 +11,29 @@ from cluster.partition.transactions import Budget
 from cluster.raft.election_log import ElectionLog
 from cluster.raft.group import RaftGroup
 from cluster.storage.missing_store import MissingStore
-from cluster.util.byte_budget import Room
+from cluster.util.byte_budget import ByteBudget
 from cluster.util.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
     from cluster.config.limits import Limits
-    from cluster.control.devices import Data, Devices
+    from cluster.control.devices import NodeEnvironment, NodeStorage
     from cluster.control.topology import Topology
     from cluster.partition.snapshot_transfer import TransferConfig
-    from cluster.raft.pulses import Pulses
+    from cluster.raft.heartbeats import NodeHeartbeats
     from cluster.raft.types import GroupConfig
 
 
-class PartitionMaker:
+class PartitionFactory:
     """It has the budgets and the election log that all partitions of the node share."""
 
     def __init__(
         self,
         topology: Topology,
-        data: Data,
-        devices: Devices,
+        data: NodeStorage,
+        devices: NodeEnvironment,
         *,
         limits: Limits,
-        pulses: Pulses,
+        pulses: NodeHeartbeats,
         group_config: GroupConfig,
         transfer_config: TransferConfig | None,
     ) -> None:
@@ -45,7 +45,7 @@ class PartitionMaker:
         self._group_config = group_config
         self._transfer_config = transfer_config
         self._transaction_budget = Budget()
-        self.commands_room = Room(limits.calls_bytes_max)
+        self.commands_room = ByteBudget(limits.calls_bytes_max)
         self.memory = MemoryBudget(limits.answers_bytes_max)
         self.election_log = ElectionLog(devices.clock)
 

@@ -34,7 +34,7 @@ def build() -> str:
 
 
 class NodeDescription:
-    """Implements the router's `Describe`."""
+    """Implements the router's `NodeDescriber`."""
 
     def __init__(
         self,
@@ -63,13 +63,15 @@ class NodeDescription:
         self._leaders: list[NodeId] = []
         self._leader_changes = 0
         self._basis: list[object] = []
-        self.known = knowledge.Known((), ())
+        self.known = knowledge.ClusterView((), ())
         self.findings: list[Finding] = []
         """Both as of the last `find`."""
-        self.vitals = knowledge.Vitals()
+        self.vitals = knowledge.NodeHealth()
         self.traffic: tuple[int, ...] = ()
         """Both are set by the monitor, and told to other nodes."""
-        self.refreshed: Callable[[knowledge.Vitals], knowledge.Vitals] = lambda vitals: vitals
+        self.refreshed: Callable[[knowledge.NodeHealth], knowledge.NodeHealth] = lambda vitals: (
+            vitals
+        )
         """Set by the monitor. It adds what must show at once, such as the end of a backup."""
         self.read_identity: Callable[[], str] = lambda: ""
         """Set by the node; a simulated cluster has no identity."""
@@ -180,7 +182,7 @@ class NodeDescription:
         self.findings = find(self.known)
         return self.findings
 
-    def _vitals(self) -> knowledge.Vitals:
+    def _vitals(self) -> knowledge.NodeHealth:
         own = self._topology.node_id
         others = [each.node_id for each in self._topology.members if each.node_id != own]
         missing = tuple(node for node in others if not self._network.connected(node))
@@ -196,7 +198,7 @@ class NodeDescription:
             if (theirs := self._reports.of(other)) is not None and node in theirs.vitals.missing
         )
 
-    def _known(self) -> knowledge.Known:
+    def _known(self) -> knowledge.ClusterView:
         topology = self._topology
         own = topology.node_id
         told: dict[int, list[list[object]]] = {}
@@ -210,7 +212,7 @@ class NodeDescription:
             if self._network.connected(node):
                 there.add(node)
                 ahead_ms = self._clocks.offsets_ms.get(node, 0)
-                vitals = report.vitals if report is not None else knowledge.Vitals()
+                vitals = report.vitals if report is not None else knowledge.NodeHealth()
                 apart = self._apart(node)
                 nodes.append(knowledge.Node(node, None, version, ahead_ms, apart, vitals))
             else:
@@ -225,7 +227,7 @@ class NodeDescription:
             for each in nodes
             if (record := records.get(each.node)) is not None
         ]
-        return knowledge.Known(nodes, partitions, differ_s, self.plan())
+        return knowledge.ClusterView(nodes, partitions, differ_s, self.plan())
 
     def _known_partitions(
         self, told: dict[int, list[list[object]]], there: set[int], cuts: dict[int, tuple[int, ...]]

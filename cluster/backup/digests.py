@@ -11,9 +11,9 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.backup.node_calls import Tell
-    from cluster.control.devices import Devices
+    from cluster.control.devices import NodeEnvironment
     from cluster.partition.partition import Partition
-    from flo.wire.messages.backup import CutDigest
+    from flo.wire.messages.backup import RestorePointDigest
 
 logger = logging.getLogger("flo.backup")
 
@@ -25,7 +25,7 @@ _GROWTH_BYTES: Final = 256 << 20
 grown by so much, and by a quarter."""
 
 
-class _Work(NamedTuple):
+class _DigestJob(NamedTuple):
     partition: "Partition"  # noqa: UP037  # mypyc would look for the name in this module
     entry: int
     first_bytes: int
@@ -34,11 +34,11 @@ class _Work(NamedTuple):
 class Digests:
     """One for each partition at a time. Call `tick` often."""
 
-    def __init__(self, devices: Devices, growth_bytes: int = _GROWTH_BYTES) -> None:
+    def __init__(self, devices: NodeEnvironment, growth_bytes: int = _GROWTH_BYTES) -> None:
         self._clock = devices.clock
         self._call_later = devices.call_later
         self._growth_bytes = growth_bytes
-        self._works: dict[int, _Work] = {}
+        self._works: dict[int, _DigestJob] = {}
         self._found: dict[int, tuple[int, str]] = {}
         self._asked_at = 0.0
         self._is_scheduled = False
@@ -47,10 +47,10 @@ class Digests:
         """For an entry that is not applied yet."""
         self._asked_at = self._clock.monotonic()
         self._end(partition.partition_id)
-        self._works[partition.partition_id] = _Work(partition, entry, _used_bytes(partition))
+        self._works[partition.partition_id] = _DigestJob(partition, entry, _used_bytes(partition))
         partition.replica.freeze_at(entry)
 
-    def tell(self, asked: CutDigest, tell: Tell) -> None:
+    def tell(self, asked: RestorePointDigest, tell: Tell) -> None:
         self._asked_at = self._clock.monotonic()
         work, found = self._works.get(asked.partition), self._found.get(asked.partition)
         if found is not None and found[0] == asked.entry:
@@ -91,7 +91,7 @@ class Digests:
                     self._call_later(_PAUSE_S, self._go_on)
                 return
 
-    def _advance(self, work: _Work, until: float) -> bool:
+    def _advance(self, work: _DigestJob, until: float) -> bool:
         """True when the work is over."""
         number = work.partition.partition_id
         try:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from cluster.raft.timing import Timing
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Outcome
-    from cluster.routing.forwarding import Forwarding
+    from cluster.routing.forwarding import CallForwarder
     from cluster.util.clock import Clock
     from flo.wire.shapes import Shape
 
@@ -66,7 +66,7 @@ class NodeCalls(CallOwner):
         self,
         node_id: NodeId,
         replicas: Container[int],
-        forwarding: Forwarding,
+        forwarding: CallForwarder,
         clock: Clock,
         timing: Timing,
     ) -> None:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from cluster.backup.set_aside import mark, read_mark, set_aside, unmark
+from cluster.backup.quarantine import mark, read_mark, set_aside, unmark
 from cluster.findings.partitions import AWAITS_COPY, awaits_copy
 from cluster.storage.files import SyncFailed
 from cluster.storage.snapshots import SnapshotInfo
@@ -26,13 +26,13 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from cluster.backup.node_calls import NodeCalls
-    from cluster.backup.service import Parts
+    from cluster.backup.service import BackupDependencies
     from cluster.control.topology import Topology
     from cluster.partition.partition import Partition
-    from cluster.raft.pulses import Pulses
+    from cluster.raft.heartbeats import NodeHeartbeats
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Outcome
-    from cluster.storage.snapshots import Incoming
+    from cluster.storage.snapshots import IncomingSnapshot
 
 logger = logging.getLogger("flo.snapshot")
 
@@ -60,7 +60,7 @@ class _Download:
     def __init__(self, partition: Partition, node: NodeId, calls: NodeCalls) -> None:
         self.partition = partition
         self.node = node
-        self.incoming: Incoming | None = None
+        self.incoming: IncomingSnapshot | None = None
         self.problem = ""
         self._calls = calls
         self._least = max(partition.group.commit_index, partition.group.applied_index, 1)
@@ -95,7 +95,7 @@ class _Download:
             info = SnapshotInfo(index, term, size, digest)
             self.incoming = self.partition.snapshots.receive(info)
 
-    def _read(self, incoming: Incoming) -> None:
+    def _read(self, incoming: IncomingSnapshot) -> None:
         """The first piece tells the size of the others."""
         for _ in range((_PIECES_IN_FLIGHT if self._piece_bytes else 1) - self._in_flight):
             offset, info = self._next, incoming.info
@@ -104,7 +104,7 @@ class _Download:
                 request = SnapshotRead(self.node, self.partition.partition_id, info.digest, offset)
                 self._ask(request, partial(self._received, incoming, offset))
 
-    def _received(self, incoming: Incoming, offset: int, fields: tuple[Any, ...]) -> None:
+    def _received(self, incoming: IncomingSnapshot, offset: int, fields: tuple[Any, ...]) -> None:
         data: bytes = fields[0]
         if not data:
             self.problem = "its snapshot ends too early"
@@ -137,7 +137,7 @@ class _Download:
 
 
 @dataclass(slots=True)
-class _Rejected:
+class _RejectedState:
     """A state that a comparison has rejected."""
 
     partition: Partition
@@ -154,7 +154,12 @@ class Repairs:
     node's own files."""
 
     def __init__(
-        self, topology: Topology, parts: Parts, calls: NodeCalls, pulses: Pulses, data_dir: Path
+        self,
+        topology: Topology,
+        parts: BackupDependencies,
+        calls: NodeCalls,
+        pulses: NodeHeartbeats,
+        data_dir: Path,
     ) -> None:
         self._topology = topology
         self._groups = parts.groups
@@ -165,12 +170,14 @@ class Repairs:
         self._data_dir = data_dir
         self._download: _Download | None = None
         self._attempts: dict[int, _Attempts] = {}
-        self._rejected: dict[int, _Rejected] = {}
+        self._rejected: dict[int, _RejectedState] = {}
         for number, partition in self._groups.items():
             sources = read_mark(data_dir, number)
             if sources is not None and self.has_peers(number):
                 why = "its rows differed from those of the majority before this start"
-                self._rejected[number] = _Rejected(partition, sources, why, True, is_recorded=True)
+                self._rejected[number] = _RejectedState(
+                    partition, sources, why, True, is_recorded=True
+                )
                 self._stop_rejected(number)
 
     @property
@@ -198,7 +205,7 @@ class Repairs:
         number, group = partition.partition_id, partition.group
         if partition.broken or number in self._rejected:
             return
-        rejected = self._rejected[number] = _Rejected(partition, sources, why, differs)
+        rejected = self._rejected[number] = _RejectedState(partition, sources, why, differs)
         if any(group.transfer_leadership(node) for node in sources):
             rejected.stops_at = self._calls.now() + _HAND_OVER_S
             self._request_turn(number)

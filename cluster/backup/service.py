@@ -5,12 +5,12 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
-from cluster.backup import holds
-from cluster.backup.copies import Copies
-from cluster.backup.cuts import Cut
+from cluster.backup import write_barriers
 from cluster.backup.digests import Digests
-from cluster.backup.last_cut import LastCut, commit_of, read_last_cut
+from cluster.backup.last_restore_point import LastRestorePoint, commit_of, read_last_cut
 from cluster.backup.node_calls import NodeCalls
+from cluster.backup.replica_reader import ReplicaReader
+from cluster.backup.restore_points import RestorePointAttempt
 from cluster.control.topology import CONTROL
 from cluster.gate.refusals import out_of_range
 from cluster.routing.calls import answering
@@ -23,15 +23,15 @@ from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.shapes import Blob, Int, Shape
 
 if TYPE_CHECKING:
-    from cluster.control.devices import Data, Devices
+    from cluster.control.devices import NodeEnvironment, NodeStorage
     from cluster.control.topology import Topology
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import DoneCallback
     from cluster.raft.configuration import Configuration
     from cluster.raft.timing import Timing
     from cluster.routing.dispatch import Dispatcher
-    from cluster.routing.forwarding import Forwarding
+    from cluster.routing.forwarding import CallForwarder
     from cluster.services.router import Router
     from cluster.upkeep.compaction import Compaction
 
@@ -40,13 +40,13 @@ _DATA: Final[tuple[Shape, ...]] = (Blob(0, 2**32),)
 _NEWEST: Final[tuple[Shape, ...]] = (*[Int(0, 2**64 - 1)] * 4, Blob(0, wire.DIGEST_BYTES))
 
 
-class Parts(Protocol):
+class BackupDependencies(Protocol):
     """The parts of a node that backups use; `groups` are all its replicas."""
 
     groups: dict[int, Partition]
     compaction: Compaction
     dispatcher: Dispatcher
-    forwarding: Forwarding
+    forwarding: CallForwarder
     router: Router
     timing: Timing
 
@@ -56,7 +56,13 @@ class Parts(Protocol):
 class Backups:
     """Serves from its creation on. Call `tick` often, and `stop` before the node's data closes."""
 
-    def __init__(self, topology: Topology, data: Data, devices: Devices, parts: Parts) -> None:
+    def __init__(
+        self,
+        topology: Topology,
+        data: NodeStorage,
+        devices: NodeEnvironment,
+        parts: BackupDependencies,
+    ) -> None:
         self._topology = topology
         self._directory = data.directory
         self._groups = groups = parts.groups
@@ -67,7 +73,7 @@ class Backups:
             topology.node_id, groups, parts.forwarding, devices.clock, parts.timing
         )
         self._digests = Digests(devices)
-        self._holds = holds.Holds(
+        self._holds = write_barriers.WriteBarriers(
             topology.node_id,
             groups,
             devices,
@@ -75,11 +81,15 @@ class Backups:
             self._digests,
             timing=parts.timing,
         )
-        self._copies = copies = Copies(groups, data.wal, parts.compaction, devices.clock)
-        calls.serve(holds.LEADS, holds.ORDER, self._holds.leads, holds.LED)
-        calls.serve(holds.HOLD, holds.ORDER, self._holds.hold)
-        calls.serve(holds.APPEND, holds.ORDER, self._holds.append, holds.MARKS)
-        calls.serve(holds.RELEASE, holds.ORDER, self._holds.release)
+        self._copies = copies = ReplicaReader(groups, data.wal, parts.compaction, devices.clock)
+        calls.serve(
+            write_barriers.LEADS, write_barriers.ORDER, self._holds.leads, write_barriers.LED
+        )
+        calls.serve(write_barriers.HOLD, write_barriers.ORDER, self._holds.hold)
+        calls.serve(
+            write_barriers.APPEND, write_barriers.ORDER, self._holds.append, write_barriers.MARKS
+        )
+        calls.serve(write_barriers.RELEASE, write_barriers.ORDER, self._holds.release)
         for shape, serve, fields in (
             (shapes.CUT_DIGEST, self._digests.tell, _DATA),
             (shapes.SNAPSHOT_TAKE, copies.serving(copies.take), _NEWEST),
@@ -89,15 +99,15 @@ class Backups:
             calls.serve(OP_OF_REQUEST[cast("Any", shape.kind)].code, shape, serve, *fields)
             parts.router.serve(shape.kind, self._at_node)
         parts.router.serve(wire.BackupPlan, self._plan)
-        parts.router.serve(wire.CutMake, self._cut)
+        parts.router.serve(wire.RestorePointCreate, self._cut)
         parts.router.serve(wire.BackupNote, self._note)
 
     @property
-    def last_cut(self) -> LastCut:
+    def last_cut(self) -> LastRestorePoint:
         """As this node's replica of the control partition knows it."""
         control = self._groups.get(CONTROL)
         read = partial(read_last_cut, self._topology.cluster_id)
-        return (None if control is None else control.look(read)) or LastCut()
+        return (None if control is None else control.look(read)) or LastRestorePoint()
 
     def tick(self) -> None:
         self._holds.tick()
@@ -135,10 +145,10 @@ class Backups:
             ]
         )
 
-    def _plan(self, _asked: Ask, done: DoneCallback) -> None:
+    def _plan(self, _asked: ClientRequest, done: DoneCallback) -> None:
         topology, last = self._topology, self.last_cut
         nodes = [
-            wire.Reachable(node, address.encode())
+            wire.NodeAddress(node, address.encode())
             for node, address in topology.client_addresses.items()
             if self.calls.reaches(node)
         ]
@@ -146,15 +156,15 @@ class Backups:
         identity = (topology.cluster_id.encode(), topology.partition_count)
         done(wire.Sources(*identity, tuple(self._holders()), tuple(nodes), *last, known))
 
-    def _cut(self, asked: Ask, done: DoneCallback) -> None:
+    def _cut(self, asked: ClientRequest, done: DoneCallback) -> None:
         replicas, has_control = self._topology.groups, self._has_control
-        with_digests = cast(wire.CutMake, asked.body).with_digests
+        with_digests = cast(wire.RestorePointCreate, asked.body).with_digests
         token = self._rng.getrandbits(64) | 1
-        Cut(
+        RestorePointAttempt(
             self.calls, replicas, token, done, with_digests=with_digests, has_control=has_control
         ).begin()
 
-    def _at_node(self, asked: Ask, done: DoneCallback) -> None:
+    def _at_node(self, asked: ClientRequest, done: DoneCallback) -> None:
         body: Any = asked.body
         if not self._may_hold(body.node, body.partition):
             done(out_of_range(f"node {body.node} has no replica of partition {body.partition}"))
@@ -173,12 +183,14 @@ class Backups:
         has_changed = document.version > 0 or self._topology.configurations[number].entry > 0
         return node in nodes or (has_changed and is_member)
 
-    def _note(self, asked: Ask, done: DoneCallback) -> None:
+    def _note(self, asked: ClientRequest, done: DoneCallback) -> None:
         if not self._has_control:
             # Creating it would end the time in which the former release can be started again.
             done(Done())
             return
-        commit = commit_of(self._topology.cluster_id, LastCut(*cast(wire.BackupNote, asked.body)))
+        commit = commit_of(
+            self._topology.cluster_id, LastRestorePoint(*cast(wire.BackupNote, asked.body))
+        )
         noted = translating(lambda _: Done(), done)
         self._control.send(commit, without_session(asked.context), noted)
 

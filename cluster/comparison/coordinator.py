@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from cluster.comparison.ranges import END, LATE, RANGE_S, Range, RangeDigest, no_digest
-from cluster.comparison.tally import Tally
+from cluster.comparison.tally import DigestTally
 from flo.wire.messages import comparison as wire
 from flo.wire.status import Reason, Refusal
 
@@ -68,7 +68,7 @@ class Comparison:
         # A node with a lost disk is a voter and a learner; the learner answers.
         learners = {each.node for each in members.current.learners}
         voters = [-node if node in learners else node for node in members.voters]
-        self._tally = Tally(dict.fromkeys([members.own.node, *members.current.nodes]), voters)
+        self._tally = DigestTally(dict.fromkeys([members.own.node, *members.current.nodes]), voters)
         self.progress = wire.ReplicasCompared(wire.RUNNING, b"", members.own.node, serial)
         self._after = 0, b""
         self._instances: dict[NodeId, int] = {}

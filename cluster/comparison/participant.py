@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from cluster.backup.node_calls import NodeCalls, Tell
     from cluster.backup.repairs import Repairs
-    from cluster.control.devices import Devices
+    from cluster.control.devices import NodeEnvironment
     from cluster.partition.partition import Partition
 
 NEEDS: Final = "a comparison needs Flo 0.18.0"
@@ -40,7 +40,11 @@ class Participant:
     """Call `tick` often."""
 
     def __init__(
-        self, groups: Mapping[int, Partition], calls: NodeCalls, repairs: Repairs, devices: Devices
+        self,
+        groups: Mapping[int, Partition],
+        calls: NodeCalls,
+        repairs: Repairs,
+        devices: NodeEnvironment,
     ) -> None:
         self.release = full_version().encode()
         self.unresolved: set[int] = set()

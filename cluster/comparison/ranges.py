@@ -20,7 +20,7 @@ from flo.wire.messages.comparison import DAMAGED, DETAIL_BYTES_MAX, INTACT, UNCH
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from cluster.control.devices import Devices
+    from cluster.control.devices import NodeEnvironment
     from cluster.partition.partition import Partition
     from cluster.state.overlay import Overlay
 
@@ -100,7 +100,7 @@ def digest_steps(
 
 
 @dataclass(slots=True)
-class _Work:
+class _DigestJob:
     partition: Partition
     asked: Range
     done: Callable[[RangeDigest], None]
@@ -111,10 +111,10 @@ class _Work:
 class RangeDigests:
     """One range of each partition at a time. Call `tick` often."""
 
-    def __init__(self, devices: Devices) -> None:
+    def __init__(self, devices: NodeEnvironment) -> None:
         self._clock = devices.clock
         self._call_later = devices.call_later
-        self._works: dict[int, _Work] = {}
+        self._works: dict[int, _DigestJob] = {}
         self._is_scheduled = False
 
     def begin(
@@ -133,7 +133,7 @@ class RangeDigests:
             return
         else:
             partition.look(lambda _: replica.pin())
-        self._works[asked.partition] = _Work(partition, asked, done, self._clock.monotonic())
+        self._works[asked.partition] = _DigestJob(partition, asked, done, self._clock.monotonic())
         self._schedule()
 
     def tick(self) -> None:
@@ -160,7 +160,7 @@ class RangeDigests:
                 break
         self._schedule()
 
-    def _advance(self, work: _Work, until: float) -> RangeDigest | None:
+    def _advance(self, work: _DigestJob, until: float) -> RangeDigest | None:
         replica, age_s = work.partition.replica, self._clock.monotonic() - work.began_at
         if work.partition.broken:  # Its store may be closed.
             return no_digest(LATE, "it has stopped")

@@ -19,12 +19,12 @@ from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
     from cluster.backup.node_calls import NodeCalls, Tell
-    from cluster.backup.service import Parts
+    from cluster.backup.service import BackupDependencies
     from cluster.comparison.participant import Participant
     from cluster.control.topology import Topology
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import DoneCallback
-    from cluster.raft.pulses import Pulses
+    from cluster.raft.heartbeats import NodeHeartbeats
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Outcome
 
@@ -54,10 +54,10 @@ class Comparisons:
     def __init__(
         self,
         topology: Topology,
-        parts: Parts,
+        parts: BackupDependencies,
         calls: NodeCalls,
         participant: Participant,
-        pulses: Pulses,
+        pulses: NodeHeartbeats,
     ) -> None:
         self.participant = participant
         self.stop = participant.stop
@@ -133,7 +133,7 @@ class Comparisons:
         claims = [(peer.leads[number], node) for node, peer in peers if number in peer.leads]
         return max(claims)[1] if claims else self._dispatcher.leader_of(number)
 
-    def _pass_on(self, asked: Ask, done: DoneCallback) -> None:
+    def _pass_on(self, asked: ClientRequest, done: DoneCallback) -> None:
         def answered(outcome: Outcome) -> None:
             if isinstance(outcome, Refusal):
                 is_busy = outcome.reason == Reason.SHARD_BUSY

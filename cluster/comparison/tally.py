@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from cluster.raft.types import NodeId
 
 
-class Tally:
+class DigestTally:
     """`nodes` hold the replicas; the first one leads."""
 
     def __init__(self, nodes: Iterable[NodeId], voters: Iterable[NodeId]) -> None:

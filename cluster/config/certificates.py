@@ -28,7 +28,7 @@ class _UnusableError(Exception):
     """The message names the file."""
 
 
-class _Loaded(NamedTuple):
+class _LoadedCertificate(NamedTuple):
     content: tuple[bytes, ...]
     context: ssl.SSLContext
     begins_ms: int
@@ -38,7 +38,7 @@ class _Loaded(NamedTuple):
         return self.begins_ms <= now_ms <= self.ends_ms
 
 
-class _Following(ssl.SSLContext):
+class _ReloadingContext(ssl.SSLContext):
     """Hands each new connection to `current`.
 
     A context cannot forget an authority, nor the sessions that it has granted, so each change of
@@ -82,9 +82,9 @@ class Certificates:
                 f"{error}.\nCorrect the file, or its name in [tls];"
                 " see docs/operate/security.md#tls"
             ) from error
-        self._following = _Following(ssl.PROTOCOL_TLS_SERVER)
+        self._following = _ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
         self._following.follow(self._in_force.context)
-        self._found: _Loaded | str = self._in_force
+        self._found: _LoadedCertificate | str = self._in_force
         """What the latest read gave, or why it gave nothing. The thread writes nothing else."""
         self._reader: threading.Thread | None = None
         self._looked_at = self._fine_at = clock.monotonic()
@@ -124,7 +124,7 @@ class Certificates:
             self._found = f"cannot read {self._tls.certificate}: {error}"
         self._reader = reader
 
-    def _take(self, found: _Loaded | str) -> str:
+    def _take(self, found: _LoadedCertificate | str) -> str:
         if isinstance(found, str):
             return found
         if found is self._in_force:
@@ -173,7 +173,7 @@ def _bytes_of(path: Path) -> bytes:
     return content
 
 
-def _load(tls: TlsConfig, content: tuple[bytes, ...]) -> _Loaded:
+def _load(tls: TlsConfig, content: tuple[bytes, ...]) -> _LoadedCertificate:
     begins_ms, ends_ms = _validity(tls.certificate, content[0])
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -188,7 +188,7 @@ def _load(tls: TlsConfig, content: tuple[bytes, ...]) -> _Loaded:
     # OpenSSL has read the files by their names.
     if _content(tls) != content:
         raise _UnusableError(f"the files beside {tls.certificate} changed while they were read")
-    return _Loaded(content, context, begins_ms, ends_ms)
+    return _LoadedCertificate(content, context, begins_ms, ends_ms)
 
 
 def _load_chain(context: ssl.SSLContext, tls: TlsConfig) -> None:

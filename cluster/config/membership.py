@@ -25,7 +25,7 @@ JOIN_ADDRESSES_MAX: Final = 64
 MEMBER_COUNT_MAX: Final = 32
 
 
-class Place(NamedTuple):
+class MembershipSettings(NamedTuple):
     """See the fields of `NodeConfig`."""
 
     node_id: int
@@ -43,7 +43,7 @@ def place_of(
     peer_listen: Address | str | None,
     members: tuple[Member, ...] | str,
     join: Iterable[Address | str] | str,
-) -> Place:
+) -> MembershipSettings:
     """Raises ConfigError."""
     listed, asked = _members(members), _join(join)
     peer = optional_address("peer_listen", peer_listen)
@@ -53,7 +53,7 @@ def place_of(
         if asked and not peer.port:
             message = f"peer_listen {peer} has port 0: other nodes need the real port"
             raise ConfigError(message, "peer_listen")
-        return Place(own_id, peer, (Member(own_id, peer, ""),), asked)
+        return MembershipSettings(own_id, peer, (Member(own_id, peer, ""),), asked)
     if node_id is None:
         host = newcomer_host(socket.gethostname(), listed)
         if host:
@@ -64,11 +64,11 @@ def place_of(
                 else peer
             )
             everybody = (*asked, *[each.address for each in listed])[:JOIN_ADDRESSES_MAX]
-            return Place(0, peer, (Member(0, own, ""),), everybody)
+            return MembershipSettings(0, peer, (Member(0, own, ""),), everybody)
         node_id = _own_id(listed)
     ports = [each.address.port for each in listed if each.node_id == node_id]
     peer = peer or (listen._replace(port=ports[0]) if ports else _default_peer_listen(listen))
-    return Place(node_id, peer, listed, asked)
+    return MembershipSettings(node_id, peer, listed, asked)
 
 
 def address_of(setting: str, given: Address | str) -> Address:

@@ -1,9 +1,9 @@
 """Decides whether a node that knows the secret is a node of this cluster, with its former data."""
 
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
-from cluster.control.document import Document
+from cluster.control.document import MembershipDocument
 from cluster.levels import FIRST, NEWEST, release_of
-from cluster.peers.identity import Identity, RefusalCode, Refused
+from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
 from cluster.storage.sealed_files import DataDirectoryError
 
 
@@ -28,8 +28,8 @@ def own_identity(
 
 
 def admit(
-    directory: DataDirectory, identity: Identity, document: Document | None = None
-) -> Refused | None:
+    directory: DataDirectory, identity: Identity, document: MembershipDocument | None = None
+) -> PeerRefusal | None:
     """Checks a peer, and records a founder's identity, synced, when it is seen for the first time.
     A node that `document` does not know yet may have joined while this one was away.
 
@@ -42,43 +42,43 @@ def admit(
     # So it takes over that of a node which is founded alike and not new.
     is_alike = identity.founding_digest == directory.founding.digest
     if is_other and not (is_alike and identity.is_new != directory.is_new):
-        return Refused(
+        return PeerRefusal(
             RefusalCode.OTHER_CLUSTER,
             f"node {node_id} belongs to another cluster than node {own_id}: they were bootstrapped "
             "with different node ids, zones, replication, partition count, cluster name or secret",
         )
     if identity.level < directory.level:
-        return Refused(
+        return PeerRefusal(
             RefusalCode.PROTOCOL_VERSION,
             f"node {node_id} knows levels up to {identity.level}, the cluster is at level"
             f" {directory.level}: start node {node_id} with Flo {release_of(directory.level)} or"
             " newer",
         )
     if identity.level <= FIRST:
-        return Refused(
+        return PeerRefusal(
             RefusalCode.PROTOCOL_VERSION,
             f"node {node_id} runs Flo {release_of(FIRST)}, which works with no other release: stop"
             f" all nodes, then start them with Flo {release_of(NEWEST)}, as node {own_id} has it",
         )
     if node_id == own_id:
-        return Refused(
+        return PeerRefusal(
             RefusalCode.WRONG_NODE, f"two nodes run as node {own_id}: give each its own id"
         )
     if document is not None and document.is_removed(node_id):
-        return Refused(RefusalCode.REMOVED, f"node {node_id} was removed from this cluster")
+        return PeerRefusal(RefusalCode.REMOVED, f"node {node_id} was removed from this cluster")
     if identity.is_founder and node_id not in directory.founding.zones:
-        return Refused(
+        return PeerRefusal(
             RefusalCode.UNKNOWN_NODE, f"node {node_id} is not a bootstrap node of this cluster"
         )
     return _remember(directory, identity)
 
 
-def _remember(directory: DataDirectory, identity: Identity) -> Refused | None:
+def _remember(directory: DataDirectory, identity: Identity) -> PeerRefusal | None:
     node_id, own_id = identity.node_id, directory.node_id
     if (identity.is_new or identity.is_untried) and not directory.is_founder:
         # This node cannot know the first incarnation, but the founding is long over.
         message = f"node {node_id} has an empty data directory, and the cluster exists"
-        return Refused(RefusalCode.INCARNATION, message)
+        return PeerRefusal(RefusalCode.INCARNATION, message)
     # Two new directories found a cluster. But if one replaces a lost disk, the cluster exists
     # already, and may have another id than both.
     is_repair = identity.generation > 0 or directory.generation > 0
@@ -91,7 +91,7 @@ def _remember(directory: DataDirectory, identity: Identity) -> Refused | None:
                 node_id, identity.incarnation, identity.generation, is_unsure, level=identity.level
             )
     except IncarnationMismatch as mismatch:
-        return Refused(RefusalCode.INCARNATION, str(mismatch))
+        return PeerRefusal(RefusalCode.INCARNATION, str(mismatch))
     except DataDirectoryError as error:
-        return Refused(RefusalCode.NOT_READY, f"node {own_id} cannot remember peers: {error}")
+        return PeerRefusal(RefusalCode.NOT_READY, f"node {own_id} cannot remember peers: {error}")
     return None

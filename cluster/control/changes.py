@@ -5,7 +5,14 @@
 
 from collections.abc import Collection, Mapping
 
-from cluster.control.document import ACTIVE, CONTROL, DRAINING, LEAVING, Document, NodeRecord
+from cluster.control.document import (
+    ACTIVE,
+    CONTROL,
+    DRAINING,
+    LEAVING,
+    MembershipDocument,
+    NodeRecord,
+)
 from cluster.control.plan import planned
 from cluster.util.addresses import NODE_ID_MAX
 from flo.wire.messages.member import NODES_MAX, REPLICATION_MAX, zone_problem
@@ -15,14 +22,17 @@ class ChangeRefused(Exception):
     """The message says why, and what to do first."""
 
 
-def id_of_joined(document: Document, incarnation: str) -> int:
+def id_of_joined(document: MembershipDocument, incarnation: str) -> int:
     """The id that a data directory has got; 0 if it has not joined."""
     return next((at for at, each in document.nodes.items() if each.incarnation == incarnation), 0)
 
 
 def join(
-    document: Document, record: NodeRecord, away: Collection[int] = (), member_count: int = 1
-) -> Document:
+    document: MembershipDocument,
+    record: NodeRecord,
+    away: Collection[int] = (),
+    member_count: int = 1,
+) -> MembershipDocument:
     """Gives a new node the next id, and the zone of its machine. Data moves only when that has
     `member_count` members, so that it moves once."""
     if record.incarnation and id_of_joined(document, record.incarnation):
@@ -49,8 +59,8 @@ def join(
 
 
 def remove(
-    document: Document, node_id: int, away: Collection[int] = (), *, machine: bool = False
-) -> Document:
+    document: MembershipDocument, node_id: int, away: Collection[int] = (), *, machine: bool = False
+) -> MembershipDocument:
     """Lets a node leave, or its whole `machine`; `forget` ends that."""
     if document.is_removed(node_id):
         return document
@@ -74,7 +84,7 @@ def remove(
     return planned(after, away)
 
 
-def forget(document: Document, node_id: int) -> Document:
+def forget(document: MembershipDocument, node_id: int) -> MembershipDocument:
     """Removes a leaving node that no partition needs any more. Nothing else moves."""
     if node_id not in document.nodes:
         return document
@@ -84,8 +94,8 @@ def forget(document: Document, node_id: int) -> Document:
 
 
 def drain(
-    document: Document, node_id: int, *, undo: bool = False, machine: bool = False
-) -> Document:
+    document: MembershipDocument, node_id: int, *, undo: bool = False, machine: bool = False
+) -> MembershipDocument:
     if _record(document, node_id).state == LEAVING:
         raise ChangeRefused(f"node {node_id} is being removed: see `flo cluster status`")
     for node in document.siblings(node_id) if machine else (node_id,):
@@ -96,8 +106,11 @@ def drain(
 
 
 def configure(
-    document: Document, replication: int, zones: Mapping[int, str], away: Collection[int] = ()
-) -> Document:
+    document: MembershipDocument,
+    replication: int,
+    zones: Mapping[int, str],
+    away: Collection[int] = (),
+) -> MembershipDocument:
     """Sets the replication, unless it is 0, and zones, with one new plan for all of it. A zone is
     set for the whole machine of its node."""
     after = document
@@ -115,11 +128,13 @@ def configure(
     return document if after == document else planned(after, away)
 
 
-def set_zone(document: Document, node_id: int, zone: str, away: Collection[int] = ()) -> Document:
+def set_zone(
+    document: MembershipDocument, node_id: int, zone: str, away: Collection[int] = ()
+) -> MembershipDocument:
     return configure(document, 0, {node_id: zone}, away)
 
 
-def set_machine(document: Document, node_id: int, machine: str) -> Document:
+def set_machine(document: MembershipDocument, node_id: int, machine: str) -> MembershipDocument:
     """Names the machine of a node, with all its members. Machines never merge, so nothing moves."""
     siblings = document.siblings(node_id)
     for node, record in document.nodes.items():
@@ -133,11 +148,11 @@ def set_machine(document: Document, node_id: int, machine: str) -> Document:
     return document
 
 
-def set_address(document: Document, node_id: int, address: str) -> Document:
+def set_address(document: MembershipDocument, node_id: int, address: str) -> MembershipDocument:
     return _with(document, node_id, _record(document, node_id)._replace(address=address))
 
 
-def _check_replication(document: Document, replication: int) -> None:
+def _check_replication(document: MembershipDocument, replication: int) -> None:
     if not 1 <= replication <= REPLICATION_MAX:
         raise ChangeRefused(f"replication must be 1 to {REPLICATION_MAX}, not {replication}")
     if replication > _staying(document):
@@ -154,29 +169,29 @@ def _check_zone(zone: str) -> None:
         raise ChangeRefused(problem)
 
 
-def _staying(document: Document) -> int:
+def _staying(document: MembershipDocument) -> int:
     """The number of machines that stay."""
     ids = document.machine_ids()
     return len({ids[at] for at, each in document.nodes.items() if each.state != LEAVING})
 
 
-def _unit(document: Document) -> str:
+def _unit(document: MembershipDocument) -> str:
     """What replicas are counted by, for messages."""
     return "machine" if any(each.machine for each in document.nodes.values()) else "node"
 
 
-def _with_control(document: Document, nodes: tuple[int, ...]) -> Document:
+def _with_control(document: MembershipDocument, nodes: tuple[int, ...]) -> MembershipDocument:
     """With other replicas of the control partition, and the same voters."""
     plan = {**document.plan, CONTROL: document.plan[CONTROL]._replace(nodes=nodes)}
     return document._replace(plan=plan, plan_version=document.plan_version + 1)
 
 
-def _record(document: Document, node_id: int) -> NodeRecord:
+def _record(document: MembershipDocument, node_id: int) -> NodeRecord:
     if node_id not in document.nodes:
         listed = ", ".join([str(each) for each in document.nodes])
         raise ChangeRefused(f"there is no node {node_id}: the cluster has the nodes {listed}")
     return document.nodes[node_id]
 
 
-def _with(document: Document, node_id: int, record: NodeRecord) -> Document:
+def _with(document: MembershipDocument, node_id: int, record: NodeRecord) -> MembershipDocument:
     return document._replace(nodes={**document.nodes, node_id: record})

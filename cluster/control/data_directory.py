@@ -10,7 +10,7 @@ Both also record the levels that the nodes knew at the bootstrap (`DataDirectory
 
 Once members have changed, it has two more:
 
-- `replicas.json`: the id of each replica that it holds (`holdings.py`);
+- `replicas.json`: the id of each replica that it holds (`local_replicas.py`);
 - `members.json`: the last document of members, so that a start finds the other nodes.
 
 `peers.json` is created first, so a directory with a `founding.json` always has both. Both have a
@@ -25,7 +25,15 @@ from pathlib import Path
 from threading import Lock
 from typing import NotRequired, TypedDict, cast
 
-from cluster.control import holdings
+from cluster.control import local_replicas
+from cluster.control.bootstrap_config import (
+    BootstrapConfig,
+    BootstrapParameters,
+    FoundingMismatch,
+    check_founding,
+    found_cluster,
+    listed,
+)
 from cluster.control.directory_files import (
     FOUNDING_FILE,
     MEMBERS_FILE,
@@ -43,15 +51,7 @@ from cluster.control.directory_files import (
     write_founding,
 )
 from cluster.control.directory_files import read_founding as read_founding
-from cluster.control.document import CONTROL, Document
-from cluster.control.founding import (
-    FoundingConfig,
-    FoundingMismatch,
-    FoundingParameters,
-    check_founding,
-    found_cluster,
-    listed,
-)
+from cluster.control.document import CONTROL, MembershipDocument
 from cluster.control.spare_files import SPARES, update_spare
 from cluster.levels import ACCESS, FIRST, MEMBERS, NEWEST
 from cluster.storage.sealed_files import (
@@ -84,15 +84,15 @@ class DataDirectory:
     Everything that a method records is synced when it returns.
     """
 
-    founding: FoundingConfig
+    founding: BootstrapConfig
     node_id: int
     incarnation: str
     """128 random bits in hex, created with the directory."""
     generation: int
     """0, or the unix time in milliseconds when a release before 0.12.0 created the directory to
     repair a lost disk. A higher generation replaces a lower one."""
-    held: holdings.Holdings
-    document: Document | None = None
+    held: local_replicas.LocalReplicas
+    document: MembershipDocument | None = None
     """The last one that was stored."""
     level = FIRST
     """The level that a program must know to open the directory; no partition here is above it."""
@@ -105,7 +105,7 @@ class DataDirectory:
         self,
         path: Path,
         node_id: int,
-        parameters: FoundingParameters | None,
+        parameters: BootstrapParameters | None,
         *,
         fsync: Fsync = sync_file,
     ) -> None:
@@ -293,14 +293,14 @@ class DataDirectory:
             if self._peers:
                 self._write(PEERS_FILE, {})
                 self._peers = {}
-            self._hold(holdings.Holdings({}, is_founder=False))
+            self._hold(local_replicas.LocalReplicas({}, is_founder=False))
 
     def mark_removed(self) -> None:
         """Records that the cluster has removed this node. Raises DataDirectoryError."""
         with self._held_lock:
             self._hold(self.held._replace(is_removed=True))
 
-    def store_document(self, document: Document) -> None:
+    def store_document(self, document: MembershipDocument) -> None:
         """Raises DataDirectoryError."""
         self._write(MEMBERS_FILE, document.to_json())
         self.document = document
@@ -328,14 +328,14 @@ class DataDirectory:
         majority = len(replicas) // 2 + 1
         return not others or met >= len(replicas) - majority + 1
 
-    def _create(self, parameters: FoundingParameters) -> None:
+    def _create(self, parameters: BootstrapParameters) -> None:
         check_empty(self.path)
         forget_join(self.path)
         self.founding = found_cluster(parameters)
         self.incarnation = secrets.token_hex(16)
         self._peers = {}
         self.generation = 0
-        self.held = holdings.of_founder(self.founding, self.node_id)
+        self.held = local_replicas.of_founder(self.founding, self.node_id)
         self._write(PEERS_FILE, self._peers)
         self._write_founding(FIRST)
 
@@ -352,7 +352,7 @@ class DataDirectory:
         if self._has_spares:
             update_spare(self.path, FOUNDING_FILE)
 
-    def _load(self, parameters: FoundingParameters | None) -> None:
+    def _load(self, parameters: BootstrapParameters | None) -> None:
         # A process may have died between a rename and its sync. Sync first, so that a power cut
         # cannot revert what is read here and told to others.
         try:
@@ -377,14 +377,14 @@ class DataDirectory:
         self._peers = cast("dict[str, _PeerRecord]", read_sealed(self.path / PEERS_FILE))
         self.held = read_holdings(self.path, content)
         self._has_holdings = content.get("has_holdings") is True
-        if not self.is_founder and not (self.path / holdings.FILE).exists():
+        if not self.is_founder and not (self.path / local_replicas.FILE).exists():
             self._hold(self.held)
         self.document = read_members(self.path)
 
-    def _hold(self, held: holdings.Holdings) -> None:
+    def _hold(self, held: local_replicas.LocalReplicas) -> None:
         # Earlier programs would take every replica for a founding one.
         self.note_level(MEMBERS)
-        self._write(holdings.FILE, held.to_json())
+        self._write(local_replicas.FILE, held.to_json())
         self.held = held
         if not self._has_holdings:
             # The change is made, whatever becomes of this note.

@@ -32,7 +32,7 @@ class Network(Protocol):
     def flush(self) -> None: ...
 
 
-class Devices(NamedTuple):
+class NodeEnvironment(NamedTuple):
     """The clock, network and threads that a node uses."""
 
     # Quoted, since mypyc would look for these names in this module.
@@ -54,7 +54,7 @@ class Devices(NamedTuple):
 class Flusher:
     """Writes queued messages before the event loop polls again, once for many."""
 
-    def __init__(self, devices: Devices) -> None:
+    def __init__(self, devices: NodeEnvironment) -> None:
         self._devices = devices
         self._is_scheduled = False
 
@@ -68,7 +68,7 @@ class Flusher:
         self._devices.network.flush()
 
 
-class Data(Protocol):
+class NodeStorage(Protocol):
     """The stored data of a node; see `cluster.assembly.data.NodeData`."""
 
     @property

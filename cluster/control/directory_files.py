@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Final, NamedTuple, cast
 
 from cluster.config.machine import MEMBERS_FOLDER, SOCKETS_FOLDER
-from cluster.control import holdings
-from cluster.control.document import Document, document_of
-from cluster.control.founding import FoundingConfig
-from cluster.control.joining import Welcome
+from cluster.control import local_replicas
+from cluster.control.bootstrap_config import BootstrapConfig
+from cluster.control.document import MembershipDocument, document_of
+from cluster.control.joining import JoinResponse
 from cluster.control.key_file import KEYS_FILE, store_keys
 from cluster.levels import FIRST, MEMBERS, NEWEST, release_of, too_new
 from cluster.storage.sealed_files import (
@@ -35,7 +35,13 @@ INITIALIZED: Final = "initialized"
 _JOINING_FILE: Final = "joining.json"
 _LOCK_FILE: Final = "lock"
 # Files that an interrupted first start, or the file system, leaves in a directory without data.
-_FIRST_FILES: Final = (PEERS_FILE, holdings.FILE, holdings.REPAIR_FILE, MEMBERS_FILE, _JOINING_FILE)
+_FIRST_FILES: Final = (
+    PEERS_FILE,
+    local_replicas.FILE,
+    local_replicas.REPAIR_FILE,
+    MEMBERS_FILE,
+    _JOINING_FILE,
+)
 _HARMLESS: Final = {
     "lost+found",
     MEMBERS_FOLDER,
@@ -53,17 +59,17 @@ class Owner(NamedTuple):
     node_id: int
     incarnation: str
     generation: int
-    founding: FoundingConfig
+    founding: BootstrapConfig
     has_holdings: bool = False
     """Whether `replicas.json` exists; without it, the directory would pass for a founding one."""
     bootstrap_level: int = 0
 
 
-class Standing(NamedTuple):
+class DirectoryState(NamedTuple):
     node_id: int
-    founding: FoundingConfig
+    founding: BootstrapConfig
     is_founder: bool
-    document: Document | None
+    document: MembershipDocument | None
 
 
 class NewDirectory:
@@ -87,11 +93,15 @@ class NewDirectory:
             self.close()
             raise
 
-    def complete(self, welcome: Welcome) -> None:
+    def complete(self, welcome: JoinResponse) -> None:
         """Makes it a data directory without replicas; `founding.json` is the last file."""
         path, fsync = self._path, self._fsync
         write_sealed(path / PEERS_FILE, {}, fsync)
-        write_sealed(path / holdings.FILE, holdings.Holdings({}, is_founder=False).to_json(), fsync)
+        write_sealed(
+            path / local_replicas.FILE,
+            local_replicas.LocalReplicas({}, is_founder=False).to_json(),
+            fsync,
+        )
         write_sealed(path / MEMBERS_FILE, welcome.document.to_json(), fsync)
         store_keys(path, welcome.keys)
         owner = Owner(welcome.node_id, self.incarnation, 0, welcome.founding, has_holdings=True)
@@ -107,20 +117,20 @@ def is_founded(directory: Path) -> bool:
     return os.path.lexists(directory / FOUNDING_FILE)
 
 
-def read_founding(directory: Path) -> FoundingConfig | None:
+def read_founding(directory: Path) -> BootstrapConfig | None:
     """The founding configuration in a data directory; None without one. Raises
     DataDirectoryError."""
     path = directory / FOUNDING_FILE
     return founding_of(read_founding_file(path)) if path.exists() else None
 
 
-def read_members(directory: Path) -> Document | None:
+def read_members(directory: Path) -> MembershipDocument | None:
     """The stored document of members. Raises DataDirectoryError."""
     path = directory / MEMBERS_FILE
     return document_of(read_sealed(path)) if path.exists() else None
 
 
-def read_standing(directory: Path) -> Standing | None:
+def read_standing(directory: Path) -> DirectoryState | None:
     """What a directory says of its node, without locking it; None if it is new. Raises
     DataDirectoryError."""
     if not is_founded(directory):
@@ -128,7 +138,7 @@ def read_standing(directory: Path) -> Standing | None:
     content = read_founding_file(directory / FOUNDING_FILE)
     node_id, founding = cast("int", content["node_id"]), founding_of(content)
     is_founder = read_holdings(directory, content).is_founder
-    return Standing(node_id, founding, is_founder, read_members(directory))
+    return DirectoryState(node_id, founding, is_founder, read_members(directory))
 
 
 def is_removed(directory: Path) -> bool:
@@ -143,14 +153,14 @@ def is_removed(directory: Path) -> bool:
     return document is not None and document.is_removed(cast("int", content["node_id"]))
 
 
-def read_holdings(directory: Path, content: Mapping[str, object]) -> holdings.Holdings:
+def read_holdings(directory: Path, content: Mapping[str, object]) -> local_replicas.LocalReplicas:
     """`content` is that of `founding.json`. Raises DataDirectoryError."""
-    if content.get("has_holdings") or (directory / holdings.FILE).exists():
-        return holdings.load(directory)
-    held = holdings.of_founder(founding_of(content), cast("int", content["node_id"]))
+    if content.get("has_holdings") or (directory / local_replicas.FILE).exists():
+        return local_replicas.load(directory)
+    held = local_replicas.of_founder(founding_of(content), cast("int", content["node_id"]))
     if not content["generation"]:
         return held
-    return holdings.after_repair(directory, held, cast("int", content.get("level", FIRST)))
+    return local_replicas.after_repair(directory, held, cast("int", content.get("level", FIRST)))
 
 
 def check_empty(path: Path) -> None:
@@ -168,7 +178,7 @@ def check_empty(path: Path) -> None:
 
 def forget_join(path: Path) -> None:
     """Deletes what an interrupted join has left."""
-    for name in (holdings.FILE, MEMBERS_FILE, KEYS_FILE, _JOINING_FILE):
+    for name in (local_replicas.FILE, MEMBERS_FILE, KEYS_FILE, _JOINING_FILE):
         (path / name).unlink(missing_ok=True)
 
 
@@ -197,8 +207,8 @@ def read_founding_file(path: Path) -> dict[str, object]:
     return content
 
 
-def founding_of(content: Mapping[str, object]) -> FoundingConfig:
-    return FoundingConfig.from_json(cast("dict[str, object]", content["founding"]))
+def founding_of(content: Mapping[str, object]) -> BootstrapConfig:
+    return BootstrapConfig.from_json(cast("dict[str, object]", content["founding"]))
 
 
 def create_directory(path: Path, fsync: Fsync) -> None:

@@ -16,7 +16,7 @@ from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv.system import system_namespace
 
 if TYPE_CHECKING:
-    from cluster.control.founding import FoundingConfig
+    from cluster.control.bootstrap_config import BootstrapConfig
     from cluster.state.store import ReadTransaction
 
 CONTROL: Final = 65_535
@@ -58,7 +58,7 @@ class Placement(NamedTuple):
         return self.nodes[: self.voter_count]
 
 
-class Document(NamedTuple):
+class MembershipDocument(NamedTuple):
     cluster_id: str
     """A restored cluster has another one, and ignores the row that it has inherited."""
     version: int
@@ -113,7 +113,7 @@ class Document(NamedTuple):
         return encoded(self.to_json())
 
 
-def document_of(content: Mapping[str, Any]) -> Document:
+def document_of(content: Mapping[str, Any]) -> MembershipDocument:
     """Converts the result of `to_json` back; it ignores fields of later releases."""
     nodes = {
         int(node): NodeRecord(
@@ -122,7 +122,7 @@ def document_of(content: Mapping[str, Any]) -> Document:
         for node, row in content["nodes"].items()
     }
     plan = {int(at): Placement(tuple(row[1:]), row[0]) for at, row in content["plan"].items()}
-    return Document(
+    return MembershipDocument(
         content["cluster_id"],
         content["version"],
         dict(sorted(nodes.items())),
@@ -135,11 +135,11 @@ def document_of(content: Mapping[str, Any]) -> Document:
     )
 
 
-def decode_document(value: bytes) -> Document:
+def decode_document(value: bytes) -> MembershipDocument:
     return document_of(json.loads(value))
 
 
-def founding_document(founding: FoundingConfig) -> Document:
+def founding_document(founding: BootstrapConfig) -> MembershipDocument:
     """The document before the first change: all founding replicas vote."""
     nodes = {node: NodeRecord(zone=zone) for node, zone in sorted(founding.zones.items())}
     plan = {at: Placement(each, len(each)) for at, each in enumerate(founding.replicas)}
@@ -148,7 +148,7 @@ def founding_document(founding: FoundingConfig) -> Document:
     if replication == len(nodes):
         # The number of nodes has limited it: a cluster that grows gets the default.
         replication = max(replication, DEFAULT_REPLICATION)
-    return Document(founding.cluster_id, 0, nodes, max(nodes) + 1, replication, plan)
+    return MembershipDocument(founding.cluster_id, 0, nodes, max(nodes) + 1, replication, plan)
 
 
 def read_document(txn: ReadTransaction) -> bytes | None:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from concurrent.futures import Future
 
-    from cluster.control.devices import Data, Devices
+    from cluster.control.devices import NodeEnvironment, NodeStorage
     from cluster.control.topology import Topology
     from cluster.partition.partition import Partition
 
@@ -55,11 +55,17 @@ class Host(Protocol):
         ...
 
 
-class Hosting:
+class ReplicaManager:
     """Call `tick` often. Without `has_control` the node has no control partition."""
 
     def __init__(
-        self, topology: Topology, data: Data, devices: Devices, host: Host, *, has_control: bool
+        self,
+        topology: Topology,
+        data: NodeStorage,
+        devices: NodeEnvironment,
+        host: Host,
+        *,
+        has_control: bool,
     ) -> None:
         self._topology = topology
         self._data = data

@@ -1,14 +1,15 @@
-"""What a joining node and the node that it asks tell each other (`cluster/peers/guests.py`).
+"""What a joining node and the node that it asks tell each other
+(`cluster/peers/join_connections.py`).
 
 [JOIN, wanted id or 0, peer address, zone, machine, member, member count]
-[WELCOME, JSON of `Welcome`] | [WAIT, why] | [REFUSED, why]
+[WELCOME, JSON of `JoinResponse`] | [WAIT, why] | [REFUSED, why]
 """
 
 import json
 from typing import Final, NamedTuple
 
-from cluster.control.document import Document, document_of
-from cluster.control.founding import FoundingConfig
+from cluster.control.bootstrap_config import BootstrapConfig
+from cluster.control.document import MembershipDocument, document_of
 from cluster.gate.grants import KeyTable, table_of_json
 from cluster.util.addresses import NODE_ID_MAX, Address, check_machine, check_zone, parse_address
 
@@ -19,7 +20,7 @@ WAIT: Final = 3
 REFUSED: Final = 4
 
 
-class Applicant(NamedTuple):
+class JoinRequest(NamedTuple):
     node_id: int
     """0 for any."""
     address: Address
@@ -34,7 +35,7 @@ class Applicant(NamedTuple):
         return [JOIN, self.node_id, str(self.address), self.zone, *on_machine]
 
 
-def applicant_of(message: list[object]) -> Applicant:
+def applicant_of(message: list[object]) -> JoinRequest:
     """Raises ValueError."""
     match message:
         case [int(kind), int(node_id), str(address), str(zone), *_] if kind == JOIN:
@@ -42,12 +43,12 @@ def applicant_of(message: list[object]) -> Applicant:
                 raise ValueError(f"node id {node_id} must be 1 to {NODE_ID_MAX}")
             if zone:
                 check_zone(zone)
-            return _on_machine(Applicant(node_id, parse_address(address), zone), message[4:])
+            return _on_machine(JoinRequest(node_id, parse_address(address), zone), message[4:])
         case _:
             raise ValueError("a node that has not joined can only ask to join")
 
 
-def _on_machine(applicant: Applicant, rest: list[object]) -> Applicant:
+def _on_machine(applicant: JoinRequest, rest: list[object]) -> JoinRequest:
     match rest:
         case [str(machine), int(member), int(count), *_] if machine:
             check_machine(machine)
@@ -56,12 +57,12 @@ def _on_machine(applicant: Applicant, rest: list[object]) -> Applicant:
             return applicant
 
 
-class Welcome(NamedTuple):
+class JoinResponse(NamedTuple):
     """All that a new data directory needs."""
 
     node_id: int
-    founding: FoundingConfig
-    document: Document
+    founding: BootstrapConfig
+    document: MembershipDocument
     keys: KeyTable
     """So the node refuses clients without a key from its first moment."""
 
@@ -75,11 +76,11 @@ class Welcome(NamedTuple):
         return [WELCOME, json.dumps(content)]
 
 
-def welcome_of(text: str) -> Welcome:
+def welcome_of(text: str) -> JoinResponse:
     content = json.loads(text)
-    return Welcome(
+    return JoinResponse(
         content["node_id"],
-        FoundingConfig.from_json(content["founding"]),
+        BootstrapConfig.from_json(content["founding"]),
         document_of(content["document"]),
         table_of_json(content["keys"]),
     )

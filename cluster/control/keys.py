@@ -34,7 +34,7 @@ _STORED: Final = system_namespace(NAMESPACE)
 _LAST: Final = (1 << 48) - 1
 
 
-class Head(NamedTuple):
+class KeyTableHeader(NamedTuple):
     version: int = 0
     closed: bool = False
     keys: int = 0
@@ -44,9 +44,9 @@ def encoded(content: object) -> bytes:
     return json.dumps(content, separators=(",", ":")).encode()
 
 
-def head_of(value: bytes) -> Head:
+def head_of(value: bytes) -> KeyTableHeader:
     content = json.loads(value)
-    return Head(content["version"], content["closed"], content["keys"])
+    return KeyTableHeader(content["version"], content["closed"], content["keys"])
 
 
 def key_of(value: bytes) -> ApiKey:
@@ -72,7 +72,7 @@ class TableReader:
     def read(self, known_version: int, txn: ReadTransaction) -> KeyTable | None:
         """None unless the state has a later version."""
         stored = kv.kv_get(txn, 0, _STORED, HEAD)
-        head = Head() if stored is None else head_of(stored.value)
+        head = KeyTableHeader() if stored is None else head_of(stored.value)
         if head.version <= known_version:
             return None
         page = kv.kv_scan(txn, 0, _STORED, KEY, b"", limit=KEYS_MAX, max_bytes=1 << 30)

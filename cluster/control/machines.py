@@ -2,13 +2,14 @@
 
 from collections.abc import Collection
 
-from cluster.control.document import LEAVING, Document, Placement
+from cluster.control.document import LEAVING, MembershipDocument, Placement
 
 
 class Machines:
-    """The machines that stay, each under the id of one member (`Document.machine_ids`)."""
+    """The machines that stay, each under the id of one member
+    (`MembershipDocument.machine_ids`)."""
 
-    def __init__(self, document: Document, away: Collection[int]) -> None:
+    def __init__(self, document: MembershipDocument, away: Collection[int]) -> None:
         self._ids = document.machine_ids()
         self._members: dict[int, list[int]] = {}
         for node, record in document.nodes.items():

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from cluster.control.balance import evening_moves, lowest
-from cluster.control.document import CONTROL, LEAVING, Document, Placement
+from cluster.control.document import CONTROL, LEAVING, MembershipDocument, Placement
 from cluster.control.machines import Machines
 
 CONTROL_VOTERS_MAX: Final = 5
@@ -22,7 +22,7 @@ _SCATTER: Final = 40_503
 _PRIME: Final = 65_537
 
 
-def planned(document: Document, away: Collection[int] = ()) -> Document:
+def planned(document: MembershipDocument, away: Collection[int] = ()) -> MembershipDocument:
     """The document with a plan for its nodes, zones and replication; a second call changes nothing.
 
     Nodes that are `away` keep what they have, but are the first to go if fewer are needed.
@@ -269,7 +269,7 @@ def _voters(
     return [node for node in nodes if node in chosen]
 
 
-def _control(document: Document, machines: Machines) -> Placement:
+def _control(document: MembershipDocument, machines: Machines) -> Placement:
     """Every node has a replica; a leaving one needs it to learn of its removal. At most one member
     of each machine votes."""
     before = document.plan[CONTROL]

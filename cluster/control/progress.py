@@ -3,8 +3,8 @@
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from cluster.control.document import CONTROL, LEAVING, Document
-from cluster.findings.moves import Crowded, Move, NeededMachine, NeededZone, Plan
+from cluster.control.document import CONTROL, LEAVING, MembershipDocument
+from cluster.findings.moves import Move, NeededMachine, NeededZone, Plan, ZoneConflict
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
@@ -32,11 +32,11 @@ def _move(topology: "Topology", number: int) -> Move:
     return Move(number, topology.groups[number], learners, wanted.nodes, wanted.voters)
 
 
-def _crowded(topology: "Topology") -> tuple[Crowded, ...]:
+def _crowded(topology: "Topology") -> tuple[ZoneConflict, ...]:
     """Nothing is known of a node without a zone: it shares none, and offers none."""
     document = topology.document
     zones = {at: e.zone for at, e in document.nodes.items() if e.zone and e.state != LEAVING}
-    found: list[Crowded] = []
+    found: list[ZoneConflict] = []
     for number in range(document.partition_count if zones else 0):
         by_zone: dict[str, list[int]] = {zone: [] for zone in sorted(set(zones.values()))}
         for node in sorted(document.plan[number].nodes):
@@ -45,11 +45,11 @@ def _crowded(topology: "Topology") -> tuple[Crowded, ...]:
         free = [zone for zone, nodes in by_zone.items() if not nodes]
         shared = [nodes for nodes in by_zone.values() if len(nodes) > 1]
         if free and shared:
-            found.append(Crowded(number, tuple(shared[0][:2]), free[0]))
+            found.append(ZoneConflict(number, tuple(shared[0][:2]), free[0]))
     return tuple(found)
 
 
-def needed_zones(document: Document) -> tuple[NeededZone, ...]:
+def needed_zones(document: MembershipDocument) -> tuple[NeededZone, ...]:
     """A cluster in one zone was not meant to outlast it, and a node without a zone fails alone."""
     zones = {at: e.zone for at, e in document.nodes.items() if e.zone and e.state != LEAVING}
     found: dict[str, list[int]] = {}
@@ -61,7 +61,7 @@ def needed_zones(document: Document) -> tuple[NeededZone, ...]:
     return tuple([NeededZone(zone, tuple(found[zone])) for zone in sorted(found)])
 
 
-def needed_machines(document: Document) -> tuple[NeededMachine, ...]:
+def needed_machines(document: MembershipDocument) -> tuple[NeededMachine, ...]:
     """Only if a machine has several members: the number of nodes then suggests more safety than
     there is."""
     ids = document.machine_ids()

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.config.node import NodeConfig
-    from cluster.control.document import Document
-    from cluster.control.founding import FoundingConfig
+    from cluster.control.bootstrap_config import BootstrapConfig
+    from cluster.control.document import MembershipDocument
     from cluster.raft.configuration import Configuration
     from cluster.raft.types import NodeId
     from cluster.util.addresses import Address
@@ -30,7 +30,10 @@ class Topology:
     """
 
     def __init__(
-        self, config: NodeConfig, founding: FoundingConfig, document: Document | None = None
+        self,
+        config: NodeConfig,
+        founding: BootstrapConfig,
+        document: MembershipDocument | None = None,
     ) -> None:
         self.node_id = config.node_id
         self.cluster_id = founding.cluster_id
@@ -74,7 +77,7 @@ class Topology:
         """The number of replicas that the plan gives each partition."""
         return len(self.document.plan[0].nodes)
 
-    def adopt(self, document: Document) -> bool:
+    def adopt(self, document: MembershipDocument) -> bool:
         """Takes a committed document; false unless it is this cluster's, and newer."""
         if document.cluster_id != self.cluster_id or document.version <= self.document.version:
             return False
@@ -131,7 +134,7 @@ class Topology:
             self.client_addresses[node_id] = client_address
             self.version += 1
 
-    def _follow(self, document: Document) -> None:
+    def _follow(self, document: MembershipDocument) -> None:
         self.document, nodes = document, document.nodes
         self.draining = frozenset([at for at, each in nodes.items() if each.state != ACTIVE])
         machines = dict.fromkeys([document.siblings(node) for node in nodes])

@@ -13,7 +13,7 @@ class Denial(NamedTuple):
     message: str
 
 
-class KeyOrder(NamedTuple):
+class KeyRequest(NamedTuple):
     """A request about the cluster's API keys, whose fields are within the limits of its keys."""
 
     action: Literal["list", "create", "rotate", "remove"]
@@ -50,7 +50,7 @@ class KeyReport(NamedTuple):
     """The nodes that have not said that the change is in force there."""
 
 
-class Visit(Protocol):
+class CallerContext(Protocol):
     """The caller of one call. Its rights follow the cluster's keys until `leave`."""
 
     @property
@@ -66,7 +66,7 @@ class Visit(Protocol):
 
     def audit(self, action: str, namespace: bytes, name: bytes) -> None: ...
 
-    async def order(self, order: KeyOrder) -> KeyReport | Denial:
+    async def order(self, order: KeyRequest) -> KeyReport | Denial:
         """The node runs it with this caller's rights, never with the engine's."""
         ...
 
@@ -78,7 +78,7 @@ class Visit(Protocol):
     def leave(self) -> None: ...
 
 
-class Porter(Protocol):
+class Authenticator(Protocol):
     @property
     def is_closed(self) -> bool:
         """Whether callers need a key."""
@@ -91,7 +91,7 @@ class Porter(Protocol):
         on_withdrawn: Callable[[], None],
         *,
         is_encrypted: bool,
-    ) -> Visit:
+    ) -> CallerContext:
         """`peer` and `own` are the connection's addresses. `on_withdrawn` must end the call."""
         ...
 

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from cluster.engine import handlers
-from cluster.engine.auth import Porter
-from cluster.engine.loop import Crew
+from cluster.engine.auth import Authenticator
+from cluster.engine.loop import WorkerLoop
 from cluster.engine.push.pusher import Pusher
 from flo._rpc.retry_loop import PAUSES
 from flo.client import FloClient
@@ -38,7 +38,7 @@ class Engine:
         self._worker = worker
         self._handlers = handlers.Handlers()
         self._loop = asyncio.get_running_loop()
-        self._crews: dict[int, Crew] = {}
+        self._crews: dict[int, WorkerLoop] = {}
         self._takers: dict[int, asyncio.Task[None]] = {}
         self._followers: dict[int, asyncio.Task[None]] = {}
         self._suspects: asyncio.Task[None] | None = None
@@ -62,7 +62,7 @@ class Engine:
             self._followers.pop(partition).cancel()
         for partition in partitions:
             if partition not in self._crews:
-                crew = Crew(partition, self._gateway_of, self._handlers, self._worker)
+                crew = WorkerLoop(partition, self._gateway_of, self._handlers, self._worker)
                 self._crews[partition] = crew
             if partition not in self._followers:
                 self._followers[partition] = self._spawn(self._follow(partition))
@@ -75,7 +75,7 @@ class Engine:
     def serve_api(
         self,
         listener: socket.socket,
-        porter: Porter,
+        porter: Authenticator,
         origins: Sequence[str],
         hosts: Sequence[str],
         folder: Path,

@@ -69,7 +69,7 @@ def holds(expression: str, variables: Mapping[str, object]) -> bool:
     if len(expression) > LENGTH_MAX or isinstance(program := _program(expression), str):
         return False
     try:
-        excerpt = _Excerpt(variables, program.paths)
+        excerpt = _ReferencedVariables(variables, program.paths)
         if cost_of(program.tree, excerpt.sizes) > COST_MAX:
             return False
         result = program.compiled.eval(data=excerpt.variables)
@@ -138,7 +138,7 @@ def _check_pattern(pattern: str) -> None:
         raise ValidationError(f"{pattern!r:.80} is not a regular expression in the syntax of RE2")
 
 
-class _Excerpt:
+class _ReferencedVariables:
     """The parts of the variables that a filter reads, in a form that the library takes.
     Raises ValueError if they are over a limit."""
 

@@ -12,7 +12,7 @@ from cluster.engine.work import GatewayOf, Push
 from flo._rpc.retry_loop import PAUSES
 from flo.exceptions import ConflictError, FloError
 from flo.functions._store import system_keys as system
-from flo.functions._store.followers import Followed, followed_by
+from flo.functions._store.followers import FollowerEntry, followed_by
 from flo.functions._store.gateway import BLOCK_MS
 from flo.wire.messages.engine import SystemRead, SystemRows
 from flo.wire.messages.engine_terms import ENGINE, REGISTRY
@@ -25,7 +25,7 @@ _logger = logging.getLogger("flo.engine")
 async def follow(gateway_of: GatewayOf, partition: int, push: Push | None = None) -> None:
     """Runs until it is cancelled. Several may run for one partition at once. Without `push` it
     serves no endpoints."""
-    tasks: dict[tuple[Followed, int], asyncio.Task[None]] = {}
+    tasks: dict[tuple[FollowerEntry, int], asyncio.Task[None]] = {}
 
     async def watch() -> None:
         gateway = gateway_of(ENGINE)
@@ -45,9 +45,9 @@ async def follow(gateway_of: GatewayOf, partition: int, push: Push | None = None
         await _repeat(f"the trigger registry of partition {partition}", watch)
 
 
-async def _entries(gateway_of: GatewayOf, partition: int) -> set[tuple[Followed, int]]:
+async def _entries(gateway_of: GatewayOf, partition: int) -> set[tuple[FollowerEntry, int]]:
     """What the partition follows, each with the version of its entry."""
-    entries: set[tuple[Followed, int]] = set()
+    entries: set[tuple[FollowerEntry, int]] = set()
     for row in await system.scan(gateway_of(ENGINE), partition, REGISTRY):
         if (followed := followed_by(row.key)) is None:
             continue
@@ -60,7 +60,7 @@ async def _entries(gateway_of: GatewayOf, partition: int) -> set[tuple[Followed,
 
 
 def _follower(
-    gateway_of: GatewayOf, partition: int, followed: Followed
+    gateway_of: GatewayOf, partition: int, followed: FollowerEntry
 ) -> EventFollower | StreamFollower:
     gateway = gateway_of(followed.namespace)
     if followed.function:
@@ -69,7 +69,7 @@ def _follower(
 
 
 async def _keep(
-    gateway_of: GatewayOf, partition: int, followed: Followed, push: Push | None
+    gateway_of: GatewayOf, partition: int, followed: FollowerEntry, push: Push | None
 ) -> None:
     async def rounds() -> None:
         while True:

@@ -43,7 +43,7 @@ _INTO_HEAD = f"{HEAD}.".encode()
 _logger = logging.getLogger("flo.engine")
 
 
-class Posts:
+class OutboxBatch:
     """What fits into one commit. The first post always does."""
 
     def __init__(self) -> None:
@@ -176,7 +176,7 @@ class EventFollower:
     ) -> list[Post]:
         """Moves the cursor as far as the effects fit. Listeners need no count: who has heard is
         not found again."""
-        posts, done = Posts(), 0
+        posts, done = OutboxBatch(), 0
         for record in batch:
             position, event, _ = record
             if event is not None:
@@ -190,7 +190,7 @@ class EventFollower:
         return posts.taken
 
     def _hear(
-        self, posts: Posts, position: bytes, event: Event, listeners: list[wire.Listener]
+        self, posts: OutboxBatch, position: bytes, event: Event, listeners: list[wire.Listener]
     ) -> bool:
         if not listeners:
             return True
@@ -199,12 +199,12 @@ class EventFollower:
         for _, run, step in listeners:
             data = reason if step is None else heard
             if not posts.add(
-                wire.RunHear(self._gateway.namespace, run, step, position, data), data
+                wire.RunDeliverEvent(self._gateway.namespace, run, step, position, data), data
             ):
                 return False
         return True
 
-    def _start(self, posts: Posts, event: Event, record: _Record) -> bool:
+    def _start(self, posts: OutboxBatch, event: Event, record: _Record) -> bool:
         event = sifted(record.data, event)
         if not event.starts:
             return True

@@ -7,7 +7,7 @@ import json
 import logging
 from typing import NoReturn
 
-from cluster.engine.followers_events import Posts
+from cluster.engine.followers_events import OutboxBatch
 from flo.functions._store import system_keys as system
 from flo.functions._store.followers import id_after, position_of, stream_slot
 from flo.functions._store.gateway import Gateway
@@ -63,7 +63,7 @@ class StreamFollower:
                 left_ms = self._pending[0][2] - self._gateway.now_ms()
                 wait_ms = max(0, min(wait_ms, left_ms, _LOOK_MS))
             has_read = await self._read(trigger, wait_ms)
-        posts, done = Posts(), 0
+        posts, done = OutboxBatch(), 0
         while count := self._count(trigger, done, is_at_end=not has_read):
             start = self._start(trigger, self._pending[done : done + count])
             if not posts.add(start, start.input):

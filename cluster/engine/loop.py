@@ -5,9 +5,9 @@ import logging
 from functools import partial
 
 from cluster.engine.handlers import Handlers
-from cluster.engine.task import Turn
-from cluster.engine.work import GatewayOf, Work
-from flo.functions._store.leases import LeaseKeeper, give_back
+from cluster.engine.task import TaskExecution
+from cluster.engine.work import GatewayOf, TaskContext
+from flo.functions._store.leases import RunLeaseRenewer, give_back
 from flo.wire.messages.engine import EngineTake, EngineTask, EngineTasks
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.run import Lease
@@ -25,7 +25,7 @@ _REPORT_S = 5.0
 _logger = logging.getLogger("flo.engine")
 
 
-class Crew:
+class WorkerLoop:
     """It has no timer while it holds no run."""
 
     def __init__(
@@ -39,9 +39,9 @@ class Crew:
         self._loop = asyncio.get_running_loop()
         self._bytes = 0
         self._freed = asyncio.Event()
-        self.keeper = LeaseKeeper(self._gateway, partition, worker, _logger)
+        self.keeper = RunLeaseRenewer(self._gateway, partition, worker, _logger)
         self._renewing: asyncio.Task[None] | None = None
-        self.held: dict[Turn, asyncio.Task[None]] = {}
+        self.held: dict[TaskExecution, asyncio.Task[None]] = {}
 
     async def take(self) -> None:
         """Waits for room and for runs, and begins their tasks. Raises FloError."""
@@ -80,9 +80,9 @@ class Crew:
         found: EngineTasks = await self._gateway.ask(body, self._partition, wait_ms)
         return found.tasks
 
-    def _begin(self, taken: EngineTask) -> Turn:
-        work = Work(self._gateway_of(taken.namespace), taken.task, self._worker)
-        turn = Turn(work)
+    def _begin(self, taken: EngineTask) -> TaskExecution:
+        work = TaskContext(self._gateway_of(taken.namespace), taken.task, self._worker)
+        turn = TaskExecution(work)
         size = turn.size
         self._bytes += size
         task = self.held[turn] = self._loop.create_task(turn.run(self._handlers), name="flo engine")
@@ -92,7 +92,7 @@ class Crew:
             self._renewing = self._loop.create_task(self.keeper.run(), name="flo engine leases")
         return turn
 
-    def _forget(self, turn: Turn, size: int, _task: object) -> None:
+    def _forget(self, turn: TaskExecution, size: int, _task: object) -> None:
         del self.held[turn]
         self.keeper.forget(turn.work.task)
         self._bytes -= size

@@ -23,7 +23,7 @@ import uvloop
 from cluster.config.access import TlsConfig
 from cluster.config.certificates import LOOK_S, Certificates
 from cluster.engine.engine import FINISH_S, Engine
-from cluster.engine.host.auth import GatePorter
+from cluster.engine.host.auth import GateAuthenticator
 from cluster.engine.host.ipc import Inbox, Letter, Outbox
 from cluster.engine.host.key_replica import KeyCopy
 from cluster.engine.host.socket_pairs import PairConnector
@@ -160,7 +160,9 @@ async def _serve_api(
     listener = await lent
     certificates = await _certificates(TlsConfig(*settings["tls"])) if settings["tls"] else None
     gate = keys.gate
-    porter = GatePorter(gate, None if certificates is None else certificates.context, keys.order)
+    porter = GateAuthenticator(
+        gate, None if certificates is None else certificates.context, keys.order
+    )
     folder = Path(settings["folder"])
     engine.serve_api(listener, porter, settings["origins"], settings["hosts"], folder)
     while True:

@@ -5,14 +5,14 @@ It awaits only the gateway, so a simulation can drive it.
 
 from typing import NamedTuple
 
-from cluster.engine.work import Work
+from cluster.engine.work import TaskContext
 from flo.exceptions import NotFoundError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import (
     Memo,
-    Place,
     Schedule,
-    Stored,
+    ScheduleLocation,
+    StoredSchedule,
     restart,
     run_of_slot,
     slots_of,
@@ -37,7 +37,7 @@ class Decision(NamedTuple):
     wake_ms: int
 
 
-def decide(stored: Stored, memo: Memo, now_ms: int) -> Decision:
+def decide(stored: StoredSchedule, memo: Memo, now_ms: int) -> Decision:
     """What a schedule does at a time, which may be earlier than that of its last decision."""
     floor_ms = min(memo.floor_ms if memo.since_ms == stored.since_ms else stored.since_ms, now_ms)
     memo = memo._replace(since_ms=stored.since_ms, floor_ms=floor_ms)
@@ -69,10 +69,10 @@ def _with_slot(
     return tuple(series)
 
 
-async def serve(work: Work) -> RunReport:
+async def serve(work: TaskContext) -> RunReport:
     gateway, task = work.gateway, work.task
     function = task.function.removeprefix(SCHEDULE)
-    place = Place(gateway, function)
+    place = ScheduleLocation(gateway, function)
     stored, _ = await place.read()
     if stored is None:
         return work.report(Next.CANCEL, output=b"the function has no schedule")

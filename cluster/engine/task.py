@@ -4,7 +4,7 @@ import logging
 from functools import partial
 
 from cluster.engine.handlers import Handlers
-from cluster.engine.work import Work
+from cluster.engine.work import TaskContext
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import FloError, NotConnectedError
@@ -22,10 +22,10 @@ _SENDS = 3
 _logger = logging.getLogger("flo.engine")
 
 
-class Turn:
+class TaskExecution:
     __slots__ = ("is_reporting", "work")
 
-    def __init__(self, work: Work) -> None:
+    def __init__(self, work: TaskContext) -> None:
         self.work = work
         self.is_reporting = False
 

@@ -12,7 +12,7 @@ Push: TypeAlias = Callable[[Gateway, bytes], Awaitable[None]]
 """Serves the endpoint of a function until it is cancelled."""
 
 
-class Work(NamedTuple):
+class TaskContext(NamedTuple):
     """One task. The gateway is that of the run's namespace."""
 
     gateway: Gateway
@@ -25,6 +25,6 @@ class Work(NamedTuple):
         return RunReport(self.gateway.namespace, run, task, 1, self.worker, int(then), **fields)
 
 
-Handler: TypeAlias = Callable[[Work], Awaitable[RunReport]]
+Handler: TypeAlias = Callable[[TaskContext], Awaitable[RunReport]]
 """Decides a task. The engine renews the lease meanwhile, and sends the report. An exception is a
 failed attempt, unless it says that the cluster is unavailable."""

@@ -2,15 +2,15 @@
 
 from datetime import UTC, datetime
 
-from cluster.findings.cluster_view import Known
-from cluster.findings.rows import Trouble, dropping, listed
+from cluster.findings.cluster_view import ClusterView
+from cluster.findings.rows import Problem, dropping, listed
 
 ENDING_DAYS = 14
 _RENEW = "the node takes them up without a restart"
 
 
-def open_to_network(known: Known) -> list[Trouble]:
-    found: list[Trouble] = []
+def open_to_network(known: ClusterView) -> list[Problem]:
+    found: list[Problem] = []
     for each in known.nodes:
         address, network = each.vitals.open_address, each.vitals.open_network
         if not address:
@@ -25,13 +25,13 @@ def open_to_network(known: Known) -> list[Trouble]:
                 "make a key with `flo key create`, or, if the network is private, start with"
                 " `flo node --open`"
             )
-        found.append(Trouble(sentence, advice, (each.node,)))
+        found.append(Problem(sentence, advice, (each.node,)))
     return found
 
 
-def keys_in_clear(known: Known) -> list[Trouble]:
+def keys_in_clear(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {each.node} requires keys and has no [tls]: keys travel in the clear",
             f"name a certificate and its key in [tls] of node {each.node}, restart it, and let"
             " clients connect over TLS (docs/operate/security.md#tls)",
@@ -42,8 +42,8 @@ def keys_in_clear(known: Known) -> list[Trouble]:
     ]
 
 
-def key_file_comment(known: Known) -> list[Trouble]:
-    found: list[Trouble] = []
+def key_file_comment(known: ClusterView) -> list[Problem]:
+    found: list[Problem] = []
     if nodes := tuple([each.node for each in known.nodes if each.vitals.legacy_key]):
         sentence = (
             f"the --encryption-key-file of {listed('node', nodes)} begins with a comment, or is in"
@@ -54,7 +54,7 @@ def key_file_comment(known: Known) -> list[Trouble]:
             " (`flo secret set`), with new values if the line can be guessed; then move it below"
             " the key, or convert the file to UTF-8"
         )
-        found.append(Trouble(sentence, advice, nodes))
+        found.append(Problem(sentence, advice, nodes))
     if nodes := tuple([each.node for each in known.nodes if each.vitals.legacy_secret]):
         sentence = (
             f"the --secret-file of {listed('node', nodes)} has a comment, or is in UTF-16: for"
@@ -65,12 +65,12 @@ def key_file_comment(known: Known) -> list[Trouble]:
             " from before are set again (`flo secret set`); then remove the comments, or convert"
             " the file to UTF-8"
         )
-        found.append(Trouble(sentence, advice, nodes))
+        found.append(Problem(sentence, advice, nodes))
     return found
 
 
-def keys_behind(known: Known) -> list[Trouble]:
-    found: list[Trouble] = []
+def keys_behind(known: ClusterView) -> list[Problem]:
+    found: list[Problem] = []
     for each in known.nodes:
         if each.vitals.control_stopped:
             sentence = f"node {each.node} learns no changes of API keys: their replica has stopped"
@@ -82,19 +82,19 @@ def keys_behind(known: Known) -> list[Trouble]:
                     f"see the log of node {each.node}, and restart it; if a majority of the nodes"
                     f" stops there again, {dropping('control', entry)}"
                 )
-            found.append(Trouble(sentence, advice, (each.node,)))
+            found.append(Problem(sentence, advice, (each.node,)))
         elif each.vitals.lacks_keys:
             sentence = f"node {each.node} has missed a change of API keys, and serves no data"
             advice = f"start a majority of all nodes, and check the disk of node {each.node}"
-            found.append(Trouble(sentence, advice, (each.node,)))
+            found.append(Problem(sentence, advice, (each.node,)))
     return found
 
 
-def learns_keys(known: Known) -> list[Trouble]:
+def learns_keys(known: ClusterView) -> list[Problem]:
     """A node that has just joined catches up, too, but nothing is lost."""
     voters = known.plan.control_voters
     return [
-        Trouble(
+        Problem(
             f"node {each.node} is being repaired, and does not vote on changes of API keys yet",
             "keep the other nodes running until it has caught up",
             (each.node,),
@@ -104,9 +104,9 @@ def learns_keys(known: Known) -> list[Trouble]:
     ]
 
 
-def ending(known: Known) -> list[Trouble]:
+def ending(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"the certificate of node {each.node} expires on"
             f" {_shown(each.vitals.certificate_ends_ms)}",
             f"replace the files of [tls] of node {each.node} by then; {_RENEW}",
@@ -117,9 +117,9 @@ def ending(known: Known) -> list[Trouble]:
     ]
 
 
-def ended(known: Known) -> list[Trouble]:
+def ended(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"the certificate of node {each.node} expired on"
             f" {_shown(each.vitals.certificate_ends_ms)}: clients refuse to connect",
             f"replace the files of [tls] of node {each.node}; {_RENEW}",
@@ -130,9 +130,9 @@ def ended(known: Known) -> list[Trouble]:
     ]
 
 
-def unusable(known: Known) -> list[Trouble]:
+def unusable(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {each.node} keeps the former files of [tls]: {each.vitals.certificate_problem}",
             f"correct the files before node {each.node} is restarted; {_RENEW}",
             (each.node,),

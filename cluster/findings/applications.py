@@ -8,8 +8,8 @@ from collections.abc import Callable
 from shlex import quote
 from typing import Final
 
-from cluster.findings.cluster_view import Affected, Known
-from cluster.findings.rows import Trouble
+from cluster.findings.cluster_view import AffectedObject, ClusterView
+from cluster.findings.rows import Problem
 
 FAILING: Final = "function_failing"
 UNSERVED_RUNS: Final = "runs_unserved"
@@ -48,59 +48,63 @@ RUN_PROJECTION: Final = (
 _PLACEHOLDER: Final = re.compile(r"\b(NAMESPACE|FUNCTION|QUEUE|STREAM|GROUP|PROJECTION)\b")
 
 
-def failing(known: Known) -> list[Trouble]:
+def failing(known: ClusterView) -> list[Problem]:
     return _named(known, FAILING, _failed, RETRY_RUNS, "more functions have failed runs")
 
 
-def _failed(each: Affected) -> str:
+def _failed(each: AffectedObject) -> str:
     runs = _counted(each.amount, "failed or timed-out run")
     return f"function {each.name} in namespace {each.namespace} has {runs}"
 
 
-def unserved_runs(known: Known) -> list[Trouble]:
+def unserved_runs(known: ClusterView) -> list[Problem]:
     others = "more functions have runs that no worker can take"
     return _named(known, UNSERVED_RUNS, _unserved, START_WORKER, others)
 
 
-def _unserved(each: Affected) -> str:
+def _unserved(each: AffectedObject) -> str:
     runs = _counted(each.amount, "ready run")
     sentence = f"no worker can take {runs} of function {each.name} in namespace {each.namespace}"
     return f"{sentence}: {each.detail}" if each.detail else sentence
 
 
-def dead_messages(known: Known) -> list[Trouble]:
+def dead_messages(known: ClusterView) -> list[Problem]:
     return _named(
         known, DEAD_MESSAGES, _in_queue, REQUEUE_MESSAGES, "more queues have dead letters"
     )
 
 
-def _in_queue(each: Affected) -> str:
+def _in_queue(each: AffectedObject) -> str:
     letters = _counted(each.amount, "dead letter")
     return f"queue {each.name} in namespace {each.namespace} has {letters}"
 
 
-def dead_records(known: Known) -> list[Trouble]:
+def dead_records(known: ClusterView) -> list[Problem]:
     return _named(known, DEAD_RECORDS, _in_group, REQUEUE_RECORDS, "more groups have dead letters")
 
 
-def _in_group(each: Affected) -> str:
+def _in_group(each: AffectedObject) -> str:
     letters = _counted(each.amount, "dead letter")
     return f"group {each.group} of stream {each.name} in namespace {each.namespace} has {letters}"
 
 
-def stopped_projections(known: Known) -> list[Trouble]:
+def stopped_projections(known: ClusterView) -> list[Problem]:
     others = "more projections have stopped"
     return _named(known, STOPPED_PROJECTION, _stopped, RUN_PROJECTION, others)
 
 
-def _stopped(each: Affected) -> str:
+def _stopped(each: AffectedObject) -> str:
     return f"projection {each.name} in namespace {each.namespace} has stopped: {each.detail}"
 
 
 def _named(
-    known: Known, code: str, sentence: Callable[[Affected], str], advice: str, others: str
-) -> list[Trouble]:
-    summed: dict[tuple[str, str, str], Affected] = {}
+    known: ClusterView,
+    code: str,
+    sentence: Callable[[AffectedObject], str],
+    advice: str,
+    others: str,
+) -> list[Problem]:
+    summed: dict[tuple[str, str, str], AffectedObject] = {}
     for node in known.nodes:
         for each in node.vitals.affected:
             if each.code == code:
@@ -110,15 +114,15 @@ def _named(
     worst = sorted(summed.values(), key=_worst_first)
     found = [_trouble(each, sentence(each), advice) for each in worst[:NAMED_MAX]]
     if len(worst) > NAMED_MAX:
-        found.append(Trouble(others, advice))
+        found.append(Problem(others, advice))
     return found
 
 
-def _worst_first(each: Affected) -> tuple[int, str, str, str]:
+def _worst_first(each: AffectedObject) -> tuple[int, str, str, str]:
     return -each.amount, each.namespace, each.name, each.group
 
 
-def _trouble(each: Affected, sentence: str, advice: str) -> Trouble:
+def _trouble(each: AffectedObject, sentence: str, advice: str) -> Problem:
     names = {"namespace": each.namespace}
     if each.code == DEAD_RECORDS:
         names["stream"], names["group"] = each.name, each.group
@@ -131,7 +135,7 @@ def _trouble(each: Affected, sentence: str, advice: str) -> Trouble:
     parts: list[str] = _PLACEHOLDER.split(advice)
     for at in range(1, len(parts), 2):
         parts[at] = quote(names[parts[at].lower()])
-    return Trouble(sentence, "".join(parts), (), (), tuple(names.items()))
+    return Problem(sentence, "".join(parts), (), (), tuple(names.items()))
 
 
 def _counted(amount: int, what: str) -> str:

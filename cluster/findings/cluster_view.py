@@ -148,7 +148,7 @@ def partition_of(
     )
 
 
-class Busy(NamedTuple):
+class BusyPartition(NamedTuple):
     """A partition whose leader has been refusing work."""
 
     partition: int = 0
@@ -158,7 +158,7 @@ class Busy(NamedTuple):
     """Keys, queues or streams that stand out among the refused requests."""
 
 
-class Stalled(NamedTuple):
+class StalledSnapshot(NamedTuple):
     """A snapshot that a leader does not get through to a follower."""
 
     partition: int = 0
@@ -168,7 +168,7 @@ class Stalled(NamedTuple):
     """0 if the leader has no snapshot to send."""
 
 
-class Restarting(NamedTuple):
+class RepeatedSnapshots(NamedTuple):
     """A follower to which a leader sends one snapshot after the other."""
 
     partition: int = 0
@@ -176,7 +176,7 @@ class Restarting(NamedTuple):
     starts: int = 0
 
 
-class Affected(NamedTuple):
+class AffectedObject(NamedTuple):
     """A function, queue, group or projection that a finding is about."""
 
     code: str = ""
@@ -191,7 +191,7 @@ class Affected(NamedTuple):
     """Set for a Redis command, with seconds as `amount` and its client as `detail`."""
 
 
-class Vitals(NamedTuple):
+class NodeHealth(NamedTuple):
     """What a node has noticed of itself. With the defaults, nothing is wrong."""
 
     data_dir: str = ""
@@ -213,9 +213,9 @@ class Vitals(NamedTuple):
     """Nodes that it has no connection to."""
     behind: tuple[int, ...] = ()
     """Partitions in which it has not been level with the leader for long."""
-    busy: tuple[Busy, ...] = ()
-    stalled: tuple[Stalled, ...] = ()
-    restarting: tuple[Restarting, ...] = ()
+    busy: tuple[BusyPartition, ...] = ()
+    stalled: tuple[StalledSnapshot, ...] = ()
+    restarting: tuple[RepeatedSnapshots, ...] = ()
     engine: str = ""
     """One of `ENGINE_STARTING`, `ENGINE_UP` and `ENGINE_DOWN`; empty while it has needed none."""
     engine_restarts: int = 0
@@ -275,7 +275,7 @@ class Vitals(NamedTuple):
     """Blocked runs in the partitions that it leads."""
     blocked_names: str = ""
     """Those of their functions."""
-    affected: tuple[Affected, ...] = ()
+    affected: tuple[AffectedObject, ...] = ()
     """The worst cases in the partitions that it leads."""
     full_maps: tuple[int, ...] = ()
     """Partitions whose states have outgrown their memory maps."""
@@ -335,13 +335,13 @@ class Node(NamedTuple):
     """By how much its clock is ahead of that of the node that tells; negative if behind."""
     apart: tuple[int, ...] = ()
     """Nodes that run as well, to which it has no connection."""
-    vitals: Vitals = Vitals()
+    vitals: NodeHealth = NodeHealth()
     state: str = "active"
     zone: str = ""
     machine: str = ""
 
 
-class Known(NamedTuple):
+class ClusterView(NamedTuple):
     """What one or several nodes know of their cluster at one moment."""
 
     nodes: Sequence[Node]
@@ -364,37 +364,43 @@ class Known(NamedTuple):
         return [each.node for each in self.nodes if each.state == LEAVING]
 
 
-def newest_cut(told: Iterable[Vitals]) -> Vitals:
+def newest_cut(told: Iterable[NodeHealth]) -> NodeHealth:
     """The vitals of the node that knows most about the last backup."""
     # `flo backup forget` keeps the time of the cut. A clock that is ahead shall not make it late.
     return max(
         told,
         key=lambda each: (each.last_cut_ms, not each.backup_every_ms, -each.last_cut_age_s),
-        default=Vitals(),
+        default=NodeHealth(),
     )
 
 
-def vitals_of(document: object) -> Vitals:
-    """Reads `Vitals.document`. What a node of another release leaves out, adds, or tells in another
-    form is passed over."""
-    told = _fields(document, Vitals())
+def vitals_of(document: object) -> NodeHealth:
+    """Reads `NodeHealth.document`. What a node of another release leaves out, adds, or tells in
+    another form is passed over."""
+    told = _fields(document, NodeHealth())
     of_nodes = ("missing", "distant", "duplicates")
     of_damage = ("damaged", "degraded", "differing")
     for name in (*of_nodes, *of_damage, "behind", "uncopied", "frozen", "full_maps"):
         told[name] = tuple(each for each in _items(told, name) if type(each) is int)
-    told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
-    told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))
+    told["busy"] = tuple(
+        BusyPartition(**_fields(each, BusyPartition())) for each in _items(told, "busy")
+    )
+    told["stalled"] = tuple(
+        StalledSnapshot(**_fields(each, StalledSnapshot())) for each in _items(told, "stalled")
+    )
     told["restarting"] = tuple(
-        Restarting(**_fields(each, Restarting())) for each in _items(told, "restarting")
+        RepeatedSnapshots(**_fields(each, RepeatedSnapshots()))
+        for each in _items(told, "restarting")
     )
     told["affected"] = tuple(
-        Affected(**_fields(each, Affected())) for each in _items(told, "affected")
+        AffectedObject(**_fields(each, AffectedObject())) for each in _items(told, "affected")
     )
-    return Vitals(**told)
+    return NodeHealth(**told)
 
 
 def _fields(
-    document: object, defaults: "Vitals | Busy | Stalled | Restarting | Affected"
+    document: object,
+    defaults: "NodeHealth | BusyPartition | StalledSnapshot | RepeatedSnapshots | AffectedObject",
 ) -> dict[str, Any]:
     """The members of `document` that have the name and the type of a field."""
     if not isinstance(document, dict):

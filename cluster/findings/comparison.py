@@ -1,20 +1,20 @@
 """The findings of the comparison of replicas."""
 
-from cluster.findings.cluster_view import Known
-from cluster.findings.rows import Trouble, about, size
+from cluster.findings.cluster_view import ClusterView
+from cluster.findings.rows import Problem, about, size
 
 VERIFY = "start all nodes with the same release, and run `flo cluster verify`"
 
 
-def differing(known: Known) -> list[Trouble]:
+def differing(known: ClusterView) -> list[Problem]:
     numbers = sorted({number for each in known.nodes for number in each.vitals.differing})
     sentence = "the last comparison found replicas that differ or are damaged, and replaced none"
-    return [about(numbers, Trouble(sentence, VERIFY))] if numbers else []
+    return [about(numbers, Problem(sentence, VERIFY))] if numbers else []
 
 
-def set_aside(known: Known) -> list[Trouble]:
+def set_aside(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {each.node} keeps {size(each.vitals.set_aside_bytes)} of states that were"
             " replaced, since they differed from the other replicas",
             "check its disk and memory, then delete"

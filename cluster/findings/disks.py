@@ -6,11 +6,11 @@ from cluster.findings.cluster_view import (
     SPACE_CRITICAL,
     SPACE_FULL,
     SPACE_LOW,
-    Known,
+    ClusterView,
+    NodeHealth,
     Partition,
-    Vitals,
 )
-from cluster.findings.rows import Trouble, by_partition, size, span
+from cluster.findings.rows import Problem, by_partition, size, span
 
 FULL_WITHIN_S = 86_400
 SLOW_SYNC_S = 0.1
@@ -18,12 +18,12 @@ _NEARLY_USED = ". So little is left that this includes locks and the results of 
 _NO_SNAPSHOTS = ", and none for snapshots: only a backup can repair a damaged state"
 
 
-def full(known: Known) -> list[Trouble]:
+def full(known: ClusterView) -> list[Problem]:
     uses = {each.node: f" ({_use(each.vitals)})" for each in known.nodes if each.vitals.data_dir}
 
-    def look(partition: Partition) -> Iterable[Trouble]:
+    def look(partition: Partition) -> Iterable[Problem]:
         return [
-            Trouble(
+            Problem(
                 f"node {each.node} takes no writes: its disk is full{uses.get(each.node, '')}",
                 f"free space on the disk of node {each.node}; it then resumes automatically",
                 (each.node,),
@@ -35,7 +35,7 @@ def full(known: Known) -> list[Trouble]:
     stopped = by_partition(known, look)
     told = {node for each in stopped for node in each.nodes}
     return stopped + [
-        Trouble(
+        Problem(
             f"the disk of node {each.node} is at its reserve of {size(each.vitals.reserve_bytes)}:"
             " a partition refuses new data unless a majority of its replicas has space"
             + (_NEARLY_USED if each.vitals.space == SPACE_CRITICAL else ""),
@@ -48,9 +48,9 @@ def full(known: Known) -> list[Trouble]:
     ]
 
 
-def low(known: Known) -> list[Trouble]:
+def low(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {each.node} has space for {size(each.vitals.headroom_bytes)} of new data"
             + (_NO_SNAPSHOTS if each.vitals.lacks_snapshots else ""),
             f"consume or delete data, or enlarge the disk of node {each.node}",
@@ -61,10 +61,10 @@ def low(known: Known) -> list[Trouble]:
     ]
 
 
-def filling(known: Known) -> list[Trouble]:
+def filling(known: ClusterView) -> list[Problem]:
     are_full = {node for each in full(known) for node in each.nodes}
     return [
-        Trouble(
+        Problem(
             f"the disk of node {each.node} is full in {span(max(each.vitals.full_in_s, 120))} at"
             f" the current rate: {size(each.vitals.free_bytes)} are free ({_use(each.vitals)})",
             f"free space on the disk of node {each.node}, or enlarge it; if the state grows, look"
@@ -76,9 +76,9 @@ def filling(known: Known) -> list[Trouble]:
     ]
 
 
-def no_room_to_compact(known: Known) -> list[Trouble]:
+def no_room_to_compact(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {each.node} cannot give the space of deleted data back: a compaction needs"
             f" {size(each.vitals.compaction_lacks_bytes)} more of free space",
             f"free space on the disk of node {each.node}; it tries again each minute",
@@ -89,16 +89,16 @@ def no_room_to_compact(known: Known) -> list[Trouble]:
     ]
 
 
-def _use(vitals: Vitals) -> str:
+def _use(vitals: NodeHealth) -> str:
     return (
         f"{vitals.data_dir} has {size(vitals.state_bytes)} of state, {size(vitals.log_bytes)} of"
         f" log and {size(vitals.snapshot_bytes)} of snapshots"
     )
 
 
-def slow_syncs(known: Known) -> list[Trouble]:
+def slow_syncs(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"{each.vitals.slow_syncs_percent} % of the syncs of node {each.node} take more than"
             f" {SLOW_SYNC_S * 1000:.0f} ms, on {each.vitals.device or 'the disk'} with"
             f" {each.vitals.data_dir}: writes that wait for this node take as long",
@@ -110,9 +110,9 @@ def slow_syncs(known: Known) -> list[Trouble]:
     ]
 
 
-def no_boot_id(known: Known) -> list[Trouble]:
+def no_boot_id(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {each.node} rebuilt its state at its start, although the machine may not have"
             " restarted: the boot id cannot be read, so every start after a crash takes as long",
             f"let node {each.node} read /proc/sys/kernel/random/boot_id, and restart it",

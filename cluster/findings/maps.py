@@ -1,13 +1,13 @@
 """The finding about states that have outgrown their memory maps."""
 
-from cluster.findings.cluster_view import Known
-from cluster.findings.rows import Trouble
+from cluster.findings.cluster_view import ClusterView
+from cluster.findings.rows import Problem
 from cluster.util.address_space import MORE_ADDRESS_SPACE
 
 
-def outgrown(known: Known) -> list[Trouble]:
+def outgrown(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {each.node} takes no writes for partition {number}: the state has outgrown its"
             " memory map",
             f"restart node {each.node}, which sizes its maps anew; for much larger ones,"

@@ -2,19 +2,19 @@
 
 from collections.abc import Iterable, Sequence
 
-from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED, Known, Partition
+from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED, ClusterView, Partition
 from cluster.findings.moves import CONTROL, Move
 from cluster.findings.nodes import release
-from cluster.findings.rows import RESTORE, Trouble, about, by_partition, listed
+from cluster.findings.rows import RESTORE, Problem, about, by_partition, listed
 from cluster.levels import MEMBERS, release_of
 
 
-def no_spare(known: Known) -> list[Trouble]:
-    def look(partition: Partition) -> Iterable[Trouble]:
+def no_spare(known: ClusterView) -> list[Problem]:
+    def look(partition: Partition) -> Iterable[Problem]:
         # With one or two voters there is never one to spare.
         if partition.has_leader and partition.size > 2 and partition.spare_voters <= 0:
             names = partition.unfit
-            yield Trouble(
+            yield Problem(
                 f"no spare replica while {_are(names)} missing: another failure would stop it",
                 f"{_way_to_spare(known, partition)}; stop no other node until then",
                 names,
@@ -23,7 +23,7 @@ def no_spare(known: Known) -> list[Trouble]:
     return by_partition(known, look)
 
 
-def _way_to_spare(known: Known, partition: Partition) -> str:
+def _way_to_spare(known: ClusterView, partition: Partition) -> str:
     away = [node for node in partition.away if node not in known.leaving]
     if away:
         return _start_or_remove(known, away)
@@ -34,7 +34,7 @@ def _way_to_spare(known: Known, partition: Partition) -> str:
     return "wait for the new copies with `flo cluster wait`"
 
 
-def _start_or_remove(known: Known, away: Sequence[int]) -> str:
+def _start_or_remove(known: ClusterView, away: Sequence[int]) -> str:
     own = next((each for each in known.machines if away[0] in [e.node for e in each]), [])
     is_whole = len(own) > 1 and all(each.away is not None for each in own)
     gone = {*known.leaving, *([each.node for each in own] if is_whole else away[:1])}
@@ -53,12 +53,12 @@ def _are(nodes: Sequence[int]) -> str:
     return f"{listed('node', nodes)} {'is' if len(nodes) == 1 else 'are'}"
 
 
-def copies_waiting(known: Known) -> list[Trouble]:
+def copies_waiting(known: ClusterView) -> list[Problem]:
     """Copies that the plan wants on a node which is away, or which gets no further."""
     leaders = {each.number for each in known.partitions if not each.has_leader}
     awaited = {node for each in upgrade_awaited(known) for node in each.nodes}
     told = {(copy.partition, copy.node) for each in known.nodes for copy in each.vitals.stalled}
-    found: list[Trouble] = []
+    found: list[Problem] = []
     for each in known.nodes:
         node, vitals = each.node, each.vitals
         moves = [move for move in known.plan.moving if move.partition not in leaders]
@@ -75,20 +75,20 @@ def copies_waiting(known: Known) -> list[Trouble]:
             continue
         if moves:
             sentence = f"the copy to node {node} stands still: {why}{_removals(known, moves)}"
-            found.append(_about_moves(moves, Trouble(sentence, advice, (node,))))
+            found.append(_about_moves(moves, Problem(sentence, advice, (node,))))
     return found
 
 
-def _removals(known: Known, moves: Sequence[Move]) -> str:
+def _removals(known: ClusterView, moves: Sequence[Move]) -> str:
     held = sorted({node for move in moves for node in move.voters if node in known.leaving})
     return f"; the removal of {listed('node', held)} waits for it" if held else ""
 
 
-def _about_moves(moves: Sequence[Move], trouble: Trouble) -> Trouble:
+def _about_moves(moves: Sequence[Move], trouble: Problem) -> Problem:
     return _about_partitions([move.partition for move in moves], trouble)
 
 
-def _about_partitions(partitions: Sequence[int], trouble: Trouble) -> Trouble:
+def _about_partitions(partitions: Sequence[int], trouble: Problem) -> Problem:
     numbers = [number for number in partitions if number != CONTROL]
     if numbers:
         return about(numbers, trouble)
@@ -108,23 +108,23 @@ def moves_in_words(moving: Sequence[Move]) -> list[str]:
         else:
             words = f"leaving {listed('node', going)}" if going else "taking up the plan"
         alike.setdefault(words, []).append(move)
-    return [_about_moves(moves, Trouble(words, "")).sentence for words, moves in alike.items()]
+    return [_about_moves(moves, Problem(words, "")).sentence for words, moves in alike.items()]
 
 
-def zones_shared(known: Known) -> list[Trouble]:
+def zones_shared(known: ClusterView) -> list[Problem]:
     zones = {each.node: each.zone for each in known.nodes}
-    found: dict[Trouble, list[int]] = {}
+    found: dict[Problem, list[int]] = {}
     for each in known.plan.crowded:
         sentence = (
             f"{_are(each.nodes)} both in zone {zones.get(each.nodes[0], '')}, while zone"
             f" {each.free_zone} has no replica"
         )
-        trouble = Trouble(sentence, "run `flo cluster rebalance`", each.nodes)
+        trouble = Problem(sentence, "run `flo cluster rebalance`", each.nodes)
         found.setdefault(trouble, []).append(each.partition)
     return [about(numbers, trouble) for trouble, numbers in found.items()]
 
 
-def zones_needed(known: Known) -> list[Trouble]:
+def zones_needed(known: ClusterView) -> list[Problem]:
     staying = [each for each in known.nodes if each.node not in known.leaving]
     steps: list[str] = []
     if len({each.zone for each in staying if each.zone}) < 3:
@@ -132,31 +132,31 @@ def zones_needed(known: Known) -> list[Trouble]:
     if known.plan.replication in (1, 2, 4):
         steps.append("use three or five replicas, as with `flo cluster set replication=3`")
     advice = "; ".join(steps) or "give all zones equally many nodes; run `flo cluster rebalance`"
-    found: list[Trouble] = []
+    found: list[Problem] = []
     for needed in known.plan.needed_zones:
         nodes = tuple([each.node for each in staying if each.zone == needed.zone])
-        trouble = Trouble(f"the loss of zone {needed.zone} would leave no majority", advice, nodes)
+        trouble = Problem(f"the loss of zone {needed.zone} would leave no majority", advice, nodes)
         found.append(_about_partitions(needed.partitions, trouble))
     return found
 
 
-def machines_needed(known: Known) -> list[Trouble]:
+def machines_needed(known: ClusterView) -> list[Problem]:
     staying = sum([any(e.node not in known.leaving for e in nodes) for nodes in known.machines])
     steps = ["add machines until there are three"] if staying < 3 else []
     if known.plan.replication < 3:
         steps.append("run `flo cluster set replication=3`")
     if known.plan.replication >= 3 and staying >= 3:
         steps = ["start all members of each machine, then run `flo cluster rebalance`"]
-    found: list[Trouble] = []
+    found: list[Problem] = []
     for needed in known.plan.needed_machines:
         nodes = listed("node", needed.nodes)
         sentence = f"the loss of the machine of {nodes} would leave no majority"
-        trouble = Trouble(sentence, "; ".join(steps), needed.nodes)
+        trouble = Problem(sentence, "; ".join(steps), needed.nodes)
         found.append(_about_partitions(needed.partitions, trouble))
     return found
 
 
-def no_control_leader(known: Known) -> list[Trouble]:
+def no_control_leader(known: ClusterView) -> list[Problem]:
     there = [each for each in known.nodes if each.away is None]
     said = {each.vitals.control for each in there}
     if CONTROL_LED in said or CONTROL_UNLED not in said:
@@ -167,9 +167,9 @@ def no_control_leader(known: Known) -> list[Trouble]:
     sentence = "the control partition has no leader, so members and API keys cannot be changed"
     majority = len(voters) // 2 + 1
     if len(voters) - len(missing) >= majority or not missing:
-        return [Trouble(f"{sentence}: an election is in progress", "wait a few seconds")]
+        return [Problem(f"{sentence}: an election is in progress", "wait a few seconds")]
     return [
-        Trouble(
+        Problem(
             f"{sentence}: {listed('node', missing)} cannot vote, {majority} of {len(voters)}"
             " replicas are needed",
             f"start {listed('node', missing, last='or')} with its data directory; if the data is"
@@ -180,10 +180,10 @@ def no_control_leader(known: Known) -> list[Trouble]:
     ]
 
 
-def upgrade_awaited(known: Known) -> list[Trouble]:
+def upgrade_awaited(known: ClusterView) -> list[Problem]:
     versions = {each.node: release(each.version or "") for each in known.nodes}
 
-    def look(partition: Partition) -> Iterable[Trouble]:
+    def look(partition: Partition) -> Iterable[Problem]:
         if not 0 < partition.level < MEMBERS:
             return
         for node in partition.lost:
@@ -195,9 +195,9 @@ def upgrade_awaited(known: Known) -> list[Trouble]:
             sentence = f"the new replica on node {node} cannot vote before the upgrade is complete"
             if late:
                 advice = f"start Flo {release_of(MEMBERS)} or newer on {listed('node', late)}"
-                yield Trouble(sentence, advice, (node,))
+                yield Problem(sentence, advice, (node,))
             elif known.plan.is_held:
                 advice = "end the upgrade with `flo cluster upgrade --now`; it cannot be undone"
-                yield Trouble(f"{sentence}, and the upgrade is held", advice, (node,))
+                yield Problem(f"{sentence}, and the upgrade is held", advice, (node,))
 
     return by_partition(known, look)

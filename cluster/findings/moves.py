@@ -28,7 +28,7 @@ class Move(NamedTuple):
         return tuple([node for node in self.planned if node not in there])
 
 
-class Crowded(NamedTuple):
+class ZoneConflict(NamedTuple):
     """Two nodes of one zone that the plan gives a partition, although a zone has none of it."""
 
     partition: int
@@ -60,7 +60,7 @@ class Plan(NamedTuple):
     level: int = 0
     is_held: bool = False
     moving: tuple[Move, ...] = ()
-    crowded: tuple[Crowded, ...] = ()
+    crowded: tuple[ZoneConflict, ...] = ()
     control_voters: tuple[int, ...] = ()
     needed_zones: tuple[NeededZone, ...] = ()
     needed_machines: tuple[NeededMachine, ...] = ()
@@ -96,7 +96,7 @@ def plan_of(told: Mapping[str, Any] | None) -> Plan:
         for each in told["moving"]
     ]
     crowded = [
-        Crowded(each["partition"], tuple(each["nodes"]), each["free_zone"])
+        ZoneConflict(each["partition"], tuple(each["nodes"]), each["free_zone"])
         for each in told.get("crowded", ())
     ]
     needed = [

@@ -2,17 +2,17 @@
 
 from statistics import median_low
 
-from cluster.findings.cluster_view import Known
-from cluster.findings.rows import Trouble, listed
+from cluster.findings.cluster_view import ClusterView
+from cluster.findings.rows import Problem, listed
 
 CLOCKS_DIFFER_MS = 1_000
 DISTANT_MS = 100
 RELEASES_DIFFER_S = 86_400.0
 
 
-def unreachable(known: Known) -> list[Trouble]:
+def unreachable(known: ClusterView) -> list[Problem]:
     """One finding for a machine whose members are all away."""
-    found: list[Trouble] = []
+    found: list[Problem] = []
     for members in known.machines:
         staying = [each for each in members if each.node not in known.leaving]
         away = [each for each in staying if each.away is not None]
@@ -28,14 +28,14 @@ def unreachable(known: Known) -> list[Trouble]:
     return found
 
 
-def _unreachable(subject: str, name: str, why: str | None, nodes: tuple[int, ...]) -> Trouble:
+def _unreachable(subject: str, name: str, why: str | None, nodes: tuple[int, ...]) -> Problem:
     advice = f"if {name} does not run, start it; its log ends with the reason"
-    return Trouble(f"{subject} is unreachable: {why}", advice, nodes)
+    return Problem(f"{subject} is unreachable: {why}", advice, nodes)
 
 
-def apart(known: Known) -> list[Trouble]:
+def apart(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {node} has no connection to {listed('node', others)}",
             f"the log of node {node} says why; compare addresses and cluster secrets",
             (node,),
@@ -44,9 +44,9 @@ def apart(known: Known) -> list[Trouble]:
     ]
 
 
-def duplicated(known: Known) -> list[Trouble]:
+def duplicated(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {node} runs twice, on copies of one data directory",
             "stop the copy; the logs of the other nodes have both addresses",
             (node,),
@@ -55,9 +55,9 @@ def duplicated(known: Known) -> list[Trouble]:
     ]
 
 
-def distant(known: Known) -> list[Trouble]:
+def distant(known: ClusterView) -> list[Problem]:
     told = {each.node: each.vitals for each in known.nodes}
-    found: list[Trouble] = []
+    found: list[Problem] = []
     for node, others in _pairs_once({node: vitals.distant for node, vitals in told.items()}):
         longest_ms = max([told[each].round_trip_ms for each in (node, *others) if each in told])
         sentence = (
@@ -65,7 +65,7 @@ def distant(known: Known) -> list[Trouble]:
             f" {round(longest_ms, -1)} ms, and so does each call that needs both sides"
         )
         advice = f"if that is not intended, check the network and the load of node {node}"
-        found.append(Trouble(sentence, advice, (node,)))
+        found.append(Problem(sentence, advice, (node,)))
     return found
 
 
@@ -84,14 +84,14 @@ def _pairs_once(told: dict[int, tuple[int, ...]]) -> list[tuple[int, list[int]]]
     return found
 
 
-def clocks(known: Known) -> list[Trouble]:
+def clocks(known: ClusterView) -> list[Problem]:
     there = [each for each in known.nodes if each.away is None]
     if not there:
         return []
     # The lower one of two clocks counts as right: a clock that is ahead does more harm.
     usual = median_low({each.machine or each.node: each.ahead_ms for each in there}.values())
     return [
-        Trouble(
+        Problem(
             f"the clock of node {each.node} is {_distance(each.ahead_ms - usual)} the others",
             f"let a time service such as chrony set the clock of node {each.node}",
             (each.node,),
@@ -105,7 +105,7 @@ def _distance(ahead_ms: int) -> str:
     return f"{abs(ahead_ms) / 1000:.1f} s {'ahead of' if ahead_ms > 0 else 'behind'}"
 
 
-def releases(known: Known) -> list[Trouble]:
+def releases(known: ClusterView) -> list[Problem]:
     by_release: dict[str, list[int]] = {}
     for each in known.nodes:
         if each.version is not None:
@@ -115,7 +115,7 @@ def releases(known: Known) -> list[Trouble]:
     who = ", ".join(f"{listed('node', nodes)}: {name}" for name, nodes in by_release.items())
     hours = int(known.releases_differ_s // 3600)
     return [
-        Trouble(
+        Problem(
             f"nodes have run different releases for {hours} hours ({who})",
             "start the newest release on all nodes, one after the other",
             tuple(sorted(node for nodes in by_release.values() for node in nodes)),

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from cluster.findings.cluster_view import Known, Partition
+from cluster.findings.cluster_view import ClusterView, Partition
 from cluster.findings.nodes import CLOCKS_DIFFER_MS
-from cluster.findings.rows import CAUSE_HIDDEN, RESTORE, Trouble, dropping, listed, span
+from cluster.findings.rows import CAUSE_HIDDEN, RESTORE, Problem, dropping, listed, span
 from cluster.util.failure import DAMAGED, entry_in
 
 AWAITS_COPY = "its state is damaged; it gets a copy from the other replicas"
@@ -20,12 +20,12 @@ def awaits_copy(reason: str | None) -> bool:
     return reason is not None and reason.startswith(AWAITS_COPY)
 
 
-def no_leader(partition: Partition) -> Iterable[Trouble]:
+def no_leader(partition: Partition) -> Iterable[Problem]:
     if partition.has_leader:
         return
     able = len(partition.replicas) + len(partition.untold)
     if not partition.size:
-        yield Trouble(
+        yield Problem(
             "no leader: no node that answers has a replica",
             f"start the other nodes; if they are lost permanently, {RESTORE}",
         )
@@ -35,7 +35,7 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
         return
     if able < partition.majority:
         they, are = ("it", "is") if len(partition.away) == 1 else ("they", "are")
-        yield Trouble(
+        yield Problem(
             f"no leader: {listed('node', partition.away)} {are} unreachable,{_lost(partition)}"
             f" {partition.majority} of {partition.size} replicas are needed",
             f"start {listed('node', partition.away, last='or')}; if {they} {are} lost permanently,"
@@ -45,7 +45,7 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
         return
     unfit = tuple(each.node for each in partition.replicas if not each.votes)
     if able - len(unfit) < partition.majority:
-        yield Trouble(
+        yield Problem(
             f"no leader: {listed('node', unfit)} cannot vote, {partition.majority} of"
             f" {partition.size} replicas are needed",
             "see the problems below; if the data of too many replicas is lost permanently,"
@@ -53,14 +53,14 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
             unfit,
         )
     elif partition.leader in partition.away:
-        yield Trouble(
+        yield Problem(
             f"no leader: node {partition.leader} led it and is unreachable, the others elect a new"
             " one",
             "wait a few seconds",
             (partition.leader,),
         )
     else:
-        yield Trouble("no leader: an election is in progress", "wait a few seconds")
+        yield Problem("no leader: an election is in progress", "wait a few seconds")
 
 
 def _lost(partition: Partition) -> str:
@@ -69,7 +69,7 @@ def _lost(partition: Partition) -> str:
     return f" {listed('node', nodes)} {has_lost} data," if nodes else ""
 
 
-def _lost_majority(partition: Partition) -> Trouble:
+def _lost_majority(partition: Partition) -> Problem:
     """New replicas get no vote without a leader, so waiting does not help."""
     if partition.furthest:
         left = f", or the data directory of node {partition.furthest}, the best remaining replica"
@@ -77,7 +77,7 @@ def _lost_majority(partition: Partition) -> Trouble:
         left = f", or the data directory of {listed('node', partition.away, last='or')}"
     else:
         left = ""
-    return Trouble(
+    return Problem(
         f"no leader:{_lost(partition)} {partition.majority} of {partition.size} replicas are"
         " needed",
         f"stop all nodes and {RESTORE}{left}",
@@ -91,12 +91,12 @@ def _way_out(replicas_left: int) -> str:
     return f"stop the other nodes and {RESTORE}, or the data directories that are left"
 
 
-def stopped(partition: Partition) -> Iterable[Trouble]:
+def stopped(partition: Partition) -> Iterable[Problem]:
     left = partition.size - sum(each.broken is not None for each in partition.replicas)
     for each in partition.all_replicas:
         if each.broken is not None:
             sentence = f"the replica on node {each.node} has stopped"
-            yield Trouble(
+            yield Problem(
                 f"{sentence}: {each.broken}",
                 _after_stop(partition.number, each.node, each.broken, left >= partition.majority),
                 (each.node,),
@@ -104,9 +104,9 @@ def stopped(partition: Partition) -> Iterable[Trouble]:
             )
 
 
-def degraded(known: Known) -> list[Trouble]:
+def degraded(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"node {each.node} has damaged data in {listed('partition', each.vitals.degraded)} and"
             " no intact copy: requests that need it fail, and so do full backups",
             f"check the disk of node {each.node}, whose log names the damage; {SALVAGE}",
@@ -133,20 +133,20 @@ def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
     return f"{first}; if that does not help, {dropping(number, entry)}"
 
 
-def not_accepted(partition: Partition) -> Iterable[Trouble]:
+def not_accepted(partition: Partition) -> Iterable[Problem]:
     others = partition.away
     for each in partition.all_replicas:
         if each.takes_part:
             continue
         if others:
             # It may be new, like the whole cluster: say nothing of lost data.
-            yield Trouble(
+            yield Problem(
                 f"node {each.node} does not take part before it has met {listed('node', others)}",
                 f"start {listed('node', others)}; if that runs, see the log of node {each.node}",
                 (each.node,),
             )
         else:
-            yield Trouble(
+            yield Problem(
                 f"node {each.node} does not take part: not enough replicas have accepted its data"
                 " directory (its log says why)",
                 f"start node {each.node} with its former data directory; if that is lost, on an"
@@ -155,25 +155,25 @@ def not_accepted(partition: Partition) -> Iterable[Trouble]:
             )
 
 
-def learning(partition: Partition) -> Iterable[Trouble]:
+def learning(partition: Partition) -> Iterable[Problem]:
     for node in partition.being_repaired:
         # Without a majority of former replicas, nothing repairs it.
         if partition.size - len(partition.lost) >= partition.majority:
-            yield Trouble(
+            yield Problem(
                 f"node {node} is being repaired, and does not vote yet",
                 "keep the other nodes running until it has caught up",
                 (node,),
             )
 
 
-def time_ahead(partition: Partition) -> Iterable[Trouble]:
+def time_ahead(partition: Partition) -> Iterable[Problem]:
     ahead = [each for each in partition.replicas if each.time_ahead_ms > CLOCKS_DIFFER_MS]
     if ahead:
         # The leader's clock goes on with it.
         first = min(ahead, key=lambda each: each.node != partition.leader)
         by = first.time_ahead_by
         whose = f"the clock of node {by}" if by else "the clock of a former leader"
-        yield Trouble(
+        yield Problem(
             f"time is {span(first.time_ahead_ms / 1000)} ahead, since {whose} was wrong; it"
             " goes at half speed, so leases, delays and times to live last longer",
             "run a time service such as chrony on all nodes",

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import Literal, NamedTuple, TypeAlias
 
-from cluster.findings.cluster_view import Known, Partition
+from cluster.findings.cluster_view import ClusterView, Partition
 
 Severity: TypeAlias = Literal["critical", "warning", "advisory"]
 """`critical`: some requests fail now. `warning`: none does, but somebody should look.
@@ -51,7 +51,7 @@ class Finding(NamedTuple):
         return fields
 
 
-class Trouble(NamedTuple):
+class Problem(NamedTuple):
     """What a row's function says: a finding without the row's code and severity."""
 
     sentence: str
@@ -62,13 +62,13 @@ class Trouble(NamedTuple):
     redacted: str = ""
 
 
-class Row(NamedTuple):
+class FindingRule(NamedTuple):
     """One row of the table. Codes are stable: alerts and scripts name them."""
 
     code: str
     severity: Severity
     condition: str
-    look: Callable[[Known], Iterable[Trouble]]
+    look: Callable[[ClusterView], Iterable[Problem]]
     helps: str
     """The advice for an alert, which knows neither nodes nor partitions."""
     pages: bool = False
@@ -78,20 +78,22 @@ class Row(NamedTuple):
     is_logged: bool = True
     """False for the troubles of applications, which their workers log."""
 
-    def find(self, known: Known) -> list[Finding]:
+    def find(self, known: ClusterView) -> list[Finding]:
         return [Finding(self.code, self.severity, *each) for each in self.look(known)]
 
 
-def by_partition(known: Known, look: Callable[[Partition], Iterable[Trouble]]) -> list[Trouble]:
+def by_partition(
+    known: ClusterView, look: Callable[[Partition], Iterable[Problem]]
+) -> list[Problem]:
     """Makes one trouble of the equal ones of all partitions."""
-    found: dict[Trouble, list[int]] = {}
+    found: dict[Problem, list[int]] = {}
     for partition in known.partitions:
         for trouble in look(partition):
             found.setdefault(trouble, []).append(partition.number)
     return [about(numbers, trouble) for trouble, numbers in found.items()]
 
 
-def about(partitions: Sequence[int], trouble: Trouble) -> Trouble:
+def about(partitions: Sequence[int], trouble: Problem) -> Problem:
     """Names the partitions that have the trouble."""
     prefix = f"{listed('partition', partitions)}: "
     return trouble._replace(

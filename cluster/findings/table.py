@@ -15,7 +15,7 @@ from cluster.findings.access import (
     unusable,
 )
 from cluster.findings.backups import UNFREEZE, frozen, late
-from cluster.findings.cluster_view import Known, Partition
+from cluster.findings.cluster_view import ClusterView, Partition
 from cluster.findings.comparison import VERIFY, differing, set_aside
 from cluster.findings.disks import filling, full, low, no_boot_id, no_room_to_compact, slow_syncs
 from cluster.findings.functions import (
@@ -26,7 +26,6 @@ from cluster.findings.functions import (
     contested,
     unserved,
 )
-from cluster.findings.hold_ups import HELD_UP, HELD_UP_MINUTES, SPLIT_WORK, held_up
 from cluster.findings.maps import outgrown
 from cluster.findings.members import (
     copies_waiting,
@@ -55,11 +54,12 @@ from cluster.findings.partitions import (
     stopped,
     time_ahead,
 )
-from cluster.findings.rows import Finding, Row, Trouble, by_partition
+from cluster.findings.rows import Finding, FindingRule, Problem, by_partition
+from cluster.findings.slow_commands import HELD_UP, HELD_UP_MINUTES, SPLIT_WORK, held_up
 from cluster.findings.work import BEHIND_MAX, behind, engine_failing, refusing, restarting, stalled
 
 
-def find(known: Known) -> list[Finding]:
+def find(known: ClusterView) -> list[Finding]:
     """Everything that is wrong, in the order of the table."""
     # Most partitions have nothing that any row could find.
     named = {number for each in known.nodes for number in each.vitals.behind}
@@ -68,37 +68,37 @@ def find(known: Known) -> list[Finding]:
     return [finding for row in TABLE for finding in row.find(known)]
 
 
-def _each(look: Callable[[Partition], Iterable[Trouble]]) -> Callable[[Known], list[Trouble]]:
+def _each(look: Callable[[Partition], Iterable[Problem]]) -> Callable[[ClusterView], list[Problem]]:
     return lambda known: by_partition(known, look)
 
 
-def _repairs(known: Known) -> list[Trouble]:
+def _repairs(known: ClusterView) -> list[Problem]:
     found = by_partition(known, learning)
     named = {node for each in found for node in each.nodes}
     keys = [] if no_control_leader(known) else learns_keys(known)
     return found + [each for each in keys if each.nodes[0] not in named]
 
 
-def _copies(known: Known) -> list[Trouble]:
+def _copies(known: ClusterView) -> list[Problem]:
     return stalled(known) + copies_waiting(known)
 
 
-TABLE: tuple[Row, ...] = (
-    Row(
+TABLE: tuple[FindingRule, ...] = (
+    FindingRule(
         "node_unreachable",
         "warning",
         "no node that answers is connected to it",
         unreachable,
         "start the node; its log ends with the reason",
     ),
-    Row(
+    FindingRule(
         "not_connected",
         "warning",
         "two nodes run without a connection",
         apart,
         "compare their addresses and cluster secrets",
     ),
-    Row(
+    FindingRule(
         "no_leader",
         "critical",
         "a partition has no leader",
@@ -107,28 +107,28 @@ TABLE: tuple[Row, ...] = (
         " from a backup or from the data directories that are left",
         pages=True,
     ),
-    Row(
+    FindingRule(
         "no_control_leader",
         "critical",
         "the control partition has no leader",
         no_control_leader,
         "start the missing nodes; until then members and API keys cannot be changed",
     ),
-    Row(
+    FindingRule(
         "replica_stopped",
         "critical",
         "a replica stopped because of damage, or at an entry that it cannot apply",
         _each(stopped),
         "`flo doctor` names the cause, and what helps",
     ),
-    Row(
+    FindingRule(
         "data_damaged",
         "critical",
         "a partition has damaged rows and no intact copy, and serves only its other rows",
         degraded,
         SALVAGE,
     ),
-    Row(
+    FindingRule(
         "disk_full",
         "critical",
         "a disk is at its reserve, or has no space for the state or the log",
@@ -136,7 +136,7 @@ TABLE: tuple[Row, ...] = (
         "consume or delete data, or free space; the node then resumes automatically",
         pages=True,
     ),
-    Row(
+    FindingRule(
         "map_full",
         "critical",
         "a state has outgrown its memory map",
@@ -144,7 +144,7 @@ TABLE: tuple[Row, ...] = (
         "restart the node, if possible with a higher limit on its address space",
         pages=True,
     ),
-    Row(
+    FindingRule(
         "replicas_differ",
         "warning",
         "a comparison found replicas that differ or are damaged, and could replace none",
@@ -152,21 +152,21 @@ TABLE: tuple[Row, ...] = (
         VERIFY,
         is_lasting=True,
     ),
-    Row(
+    FindingRule(
         "not_accepted",
         "warning",
         "the others do not know a data directory",
         _each(not_accepted),
         "start the node with its former data directory, or on an empty one",
     ),
-    Row(
+    FindingRule(
         "node_duplicated",
         "warning",
         "two running nodes have the same directory identity",
         duplicated,
         "stop the node that runs on a copy; a new node needs an empty data directory",
     ),
-    Row(
+    FindingRule(
         "no_spare_voter",
         "warning",
         "another failure would stop a partition",
@@ -174,28 +174,28 @@ TABLE: tuple[Row, ...] = (
         "start the missing node, or add a node and run `flo cluster remove`; stop no other until"
         " then",
     ),
-    Row(
+    FindingRule(
         "replica_learning",
         "warning",
         "a replica is copied after a lost disk",
         _repairs,
         "keep the other nodes running until it has caught up",
     ),
-    Row(
+    FindingRule(
         "upgrade_awaited",
         "warning",
         "a new replica cannot vote before a held or incomplete upgrade has ended",
         upgrade_awaited,
         "start the newest release on all nodes, and run `flo cluster upgrade --now`",
     ),
-    Row(
+    FindingRule(
         "replica_behind",
         "warning",
         f"a replica lacks over {BEHIND_MAX} entries, or has not caught up for a minute",
         behind,
         "if it does not catch up, check its disk and network",
     ),
-    Row(
+    FindingRule(
         "copy_stalled",
         "warning",
         "a copy has got no further for a minute, or its node is away",
@@ -203,7 +203,7 @@ TABLE: tuple[Row, ...] = (
         "start the node; free space for a snapshot on both nodes, and check the network between"
         " them",
     ),
-    Row(
+    FindingRule(
         "copy_restarting",
         "advisory",
         "a replica has begun three copies without catching up",
@@ -211,84 +211,84 @@ TABLE: tuple[Row, ...] = (
         "the logs of both nodes say why; if the replica is too slow, let clients write less, or"
         " raise log_bytes_max",
     ),
-    Row(
+    FindingRule(
         "zone_shared",
         "warning",
         "two replicas are in one zone, while another zone has none",
         zones_shared,
         "run `flo cluster rebalance`",
     ),
-    Row(
+    FindingRule(
         "zone_needed",
         "advisory",
         "the loss of one zone would cost a partition its majority",
         zones_needed,
         "use three zones with equally many nodes, and three or five replicas",
     ),
-    Row(
+    FindingRule(
         "machine_needed",
         "advisory",
         "the loss of one machine would cost a partition its majority",
         machines_needed,
         "use three machines or more, and three or five replicas",
     ),
-    Row(
+    FindingRule(
         "partition_overloaded",
         "warning",
         "a partition keeps refusing work",
         refusing,
         "let clients send less at a time, or spread the work over more names",
     ),
-    Row(
+    FindingRule(
         "engine_failing",
         "warning",
         "a node's engine has failed three times without a minute of work in between",
         engine_failing,
         "the node's log says why; cancel a run that brings it down with `flo run cancel`",
     ),
-    Row(
+    FindingRule(
         "disk_filling",
         "warning",
         "a disk is full within 24 hours at the current rate",
         filling,
         "free space, or enlarge the disk",
     ),
-    Row(
+    FindingRule(
         "slow_syncs",
         "warning",
         "over 1 % of a node's syncs have taken more than 100 ms for three minutes",
         slow_syncs,
         "stop what else writes to the disk, or use a faster one",
     ),
-    Row(
+    FindingRule(
         "no_boot_id",
         "warning",
         "a state was rebuilt since the boot id cannot be read",
         no_boot_id,
         "let the node read /proc/sys/kernel/random/boot_id, and restart it",
     ),
-    Row(
+    FindingRule(
         "clocks_differ",
         "warning",
         "a clock is off by more than a second",
         clocks,
         "run a time service such as chrony on all nodes",
     ),
-    Row(
+    FindingRule(
         "time_ahead",
         "warning",
         "a wrong clock has set a partition's time ahead",
         _each(time_ahead),
         "run a time service on all nodes; the time then corrects itself",
     ),
-    Row(
+    FindingRule(
         "releases_differ",
         "warning",
         "nodes run different releases for over a day",
         releases,
         "start the newest release on all nodes, one after the other",
     ),
-    Row(
+    FindingRule(
         "backup_late",
         "warning",
         "an expected backup is more than an hour late",
@@ -296,7 +296,7 @@ TABLE: tuple[Row, ...] = (
         "start `flo backup follow` again, or run the scheduled `flo backup create`; if no more"
         " backups are wanted, run `flo backup forget`",
     ),
-    Row(
+    FindingRule(
         "open_to_network",
         "warning",
         "a node serves other machines without a key",
@@ -305,7 +305,7 @@ TABLE: tuple[Row, ...] = (
         " start with `flo node --open`",
         is_lasting=True,
     ),
-    Row(
+    FindingRule(
         "keys_in_clear",
         "warning",
         "a node requires keys, and has no TLS",
@@ -313,14 +313,14 @@ TABLE: tuple[Row, ...] = (
         "name a certificate and its key in [tls], and let clients connect over TLS",
         is_lasting=True,
     ),
-    Row(
+    FindingRule(
         "keys_behind",
         "critical",
         "a node does not have the current API keys",
         keys_behind,
         "start a majority of all nodes; check the node's disk and its log",
     ),
-    Row(
+    FindingRule(
         "certificate_ended",
         "critical",
         "a node's certificate has expired",
@@ -328,7 +328,7 @@ TABLE: tuple[Row, ...] = (
         "replace the files of [tls]; no restart is needed",
         is_lasting=True,
     ),
-    Row(
+    FindingRule(
         "certificate_ending",
         "warning",
         f"a node's certificate expires within {ENDING_DAYS} days",
@@ -336,7 +336,7 @@ TABLE: tuple[Row, ...] = (
         "replace the files of [tls]; no restart is needed",
         is_lasting=True,
     ),
-    Row(
+    FindingRule(
         "certificate_unusable",
         "warning",
         "a node cannot use the changed files of its certificate",
@@ -344,7 +344,7 @@ TABLE: tuple[Row, ...] = (
         "correct the file that the finding names, before the node is restarted",
         is_lasting=True,
     ),
-    Row(
+    FindingRule(
         "cluster_frozen",
         "advisory",
         "partitions refuse writes after `flo cluster freeze`",
@@ -352,7 +352,7 @@ TABLE: tuple[Row, ...] = (
         UNFREEZE,
         is_lasting=True,
     ),
-    Row(
+    FindingRule(
         usage.LARGEST,
         "advisory",
         "a disk is filling or full: the three largest namespaces, queues and streams",
@@ -360,7 +360,7 @@ TABLE: tuple[Row, ...] = (
         usage.HELPS,
         is_logged=False,
     ),
-    Row(
+    FindingRule(
         applications.FAILING,
         "advisory",
         "a function has failed or timed-out runs, the latest within"
@@ -369,7 +369,7 @@ TABLE: tuple[Row, ...] = (
         applications.RETRY_RUNS,
         is_logged=False,
     ),
-    Row(
+    FindingRule(
         applications.UNSERVED_RUNS,
         "advisory",
         "ready runs have waited for a minute, and no live worker has their function, version and"
@@ -378,7 +378,7 @@ TABLE: tuple[Row, ...] = (
         applications.START_WORKER,
         is_logged=False,
     ),
-    Row(
+    FindingRule(
         applications.DEAD_MESSAGES,
         "advisory",
         "a queue has dead letters",
@@ -386,7 +386,7 @@ TABLE: tuple[Row, ...] = (
         applications.REQUEUE_MESSAGES,
         is_logged=False,
     ),
-    Row(
+    FindingRule(
         applications.DEAD_RECORDS,
         "advisory",
         "a consumer group has dead letters",
@@ -394,7 +394,7 @@ TABLE: tuple[Row, ...] = (
         applications.REQUEUE_RECORDS,
         is_logged=False,
     ),
-    Row(
+    FindingRule(
         applications.STOPPED_PROJECTION,
         "advisory",
         "a projection fails at an event, or has had no worker for a minute",
@@ -402,28 +402,28 @@ TABLE: tuple[Row, ...] = (
         applications.RUN_PROJECTION,
         is_logged=False,
     ),
-    Row(
+    FindingRule(
         "runs_blocked",
         "advisory",
         "runs wait for code that can replay them",
         blocked,
         DEPLOY_OR_CANCEL,
     ),
-    Row(
+    FindingRule(
         "function_unserved",
         "advisory",
         "no worker has served a function of an app for a minute",
         unserved,
         SERVE_OR_DELETE,
     ),
-    Row(
+    FindingRule(
         "function_name_shared",
         "advisory",
         "live workers of different apps have a function with the same name",
         contested,
         RENAME,
     ),
-    Row(
+    FindingRule(
         HELD_UP,
         "advisory",
         "a Redis command, transaction or script has held up its partition for over a second, in"
@@ -432,28 +432,28 @@ TABLE: tuple[Row, ...] = (
         SPLIT_WORK,
         is_logged=False,
     ),
-    Row(
+    FindingRule(
         "distant_node",
         "advisory",
         f"round trips between two nodes have taken more than {DISTANT_MS} ms for a minute",
         distant,
         "if that is not intended, check the network and the load of the nodes",
     ),
-    Row(
+    FindingRule(
         "disk_low",
         "advisory",
         "a disk is close to its reserve, or has no space for the snapshots that its node keeps",
         low,
         "consume or delete data, or enlarge the disk",
     ),
-    Row(
+    FindingRule(
         "no_room_to_compact",
         "advisory",
         "a node lacks the free space to give the space of deleted data back",
         no_room_to_compact,
         "free space for two copies of the partition's data",
     ),
-    Row(
+    FindingRule(
         "state_set_aside",
         "advisory",
         "a node keeps a state that was replaced, since it differed from the other replicas",
@@ -461,7 +461,7 @@ TABLE: tuple[Row, ...] = (
         "check the node's disk and memory, then delete `state/set-aside-*.mdb` in its directory",
         is_lasting=True,
     ),
-    Row(
+    FindingRule(
         "key_file_comment",
         "advisory",
         "a node's key or secret file has a comment that earlier releases took for key material",

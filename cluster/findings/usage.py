@@ -4,8 +4,8 @@ from collections import Counter
 from shlex import quote
 from typing import Final
 
-from cluster.findings.cluster_view import Known
-from cluster.findings.rows import Trouble, size
+from cluster.findings.cluster_view import ClusterView
+from cluster.findings.rows import Problem, size
 
 LARGEST: Final = "largest_data"
 CAUSES: Final = frozenset(("disk_filling", "disk_full", "disk_low"))
@@ -21,7 +21,7 @@ _ADVICE: Final = {
 }
 
 
-def largest(known: Known) -> list[Trouble]:
+def largest(known: ClusterView) -> list[Problem]:
     sizes: dict[str, Counter[tuple[str, str]]] = {kind: Counter() for kind in _ADVICE}
     for node in known.nodes:
         for each in node.vitals.affected:
@@ -36,11 +36,11 @@ def largest(known: Known) -> list[Trouble]:
     ]
 
 
-def _trouble(kind: str, namespace: str, name: str, nbytes: int) -> Trouble:
+def _trouble(kind: str, namespace: str, name: str, nbytes: int) -> Problem:
     what, names = f"namespace {namespace}", {"namespace": namespace}
     if name:
         what, names[kind] = f"{kind} {name} in {what}", name
-    return Trouble(
+    return Problem(
         f"{what} is among the largest, with about {size(nbytes)}",
         _ADVICE[kind].format(name=quote(name), namespace=quote(namespace)),
         names=tuple(names.items()),

@@ -1,14 +1,14 @@
 """Findings about work that is not done in time: by followers, copies, leaders and engines."""
 
-from cluster.findings.cluster_view import Busy, Known, Stalled, Vitals
-from cluster.findings.rows import Trouble, about, size
+from cluster.findings.cluster_view import BusyPartition, ClusterView, NodeHealth, StalledSnapshot
+from cluster.findings.rows import Problem, about, size
 
 BEHIND_MAX = 10_000
 """Committed entries that a replica may lack: what is known of it may be a few seconds old."""
 ENGINE_FAILURES = 3
 
 
-def behind(known: Known) -> list[Trouble]:
+def behind(known: ClusterView) -> list[Problem]:
     vitals = {each.node: each.vitals for each in known.nodes}
     for_long = {(each.node, number) for each in known.nodes for number in each.vitals.behind}
     lacks: dict[int, dict[int, int]] = {}
@@ -19,40 +19,40 @@ def behind(known: Known) -> list[Trouble]:
             if is_behind and each.broken is None:
                 lacks.setdefault(each.node, {})[partition.number] = each.behind
     return [
-        about(list(entries), _behind(node, max(entries.values()), vitals.get(node, Vitals())))
+        about(list(entries), _behind(node, max(entries.values()), vitals.get(node, NodeHealth())))
         for node, entries in lacks.items()
     ]
 
 
-def _behind(node: int, entries: int, vitals: Vitals) -> Trouble:
+def _behind(node: int, entries: int, vitals: NodeHealth) -> Problem:
     if entries > BEHIND_MAX:
         sentence = f"node {node} is more than {BEHIND_MAX} entries behind"
     else:
         sentence = f"node {node} does not catch up with the leader, {entries} entries ahead"
     if vitals.slow_syncs_percent:
-        return Trouble(f"{sentence}: its syncs are slow", "see slow_syncs", (node,))
-    return Trouble(
+        return Problem(f"{sentence}: its syncs are slow", "see slow_syncs", (node,))
+    return Problem(
         sentence, "it catches up by itself; if LAG grows, check its disk and network", (node,)
     )
 
 
-def stalled(known: Known) -> list[Trouble]:
-    found: dict[Trouble, list[int]] = {}
+def stalled(known: ClusterView) -> list[Problem]:
+    found: dict[Problem, list[int]] = {}
     for each in known.nodes:
         for copy in each.vitals.stalled:
             found.setdefault(_stalled(each.node, copy), []).append(copy.partition)
     return [about(sorted(numbers), trouble) for trouble, numbers in found.items()]
 
 
-def _stalled(leader: int, copy: Stalled) -> Trouble:
+def _stalled(leader: int, copy: StalledSnapshot) -> Problem:
     if not copy.size_bytes:
-        return Trouble(
+        return Problem(
             f"the copy to node {copy.node} stands still: node {leader} has no snapshot to send",
             f"the log of node {leader} says why; its disk needs space for a snapshot",
             (leader, copy.node),
         )
     how_far = f" at {size(copy.sent_bytes)} of {size(copy.size_bytes)}" if copy.sent_bytes else ""
-    return Trouble(
+    return Problem(
         f"the copy from node {leader} to node {copy.node} stands still{how_far}",
         f"the log of node {copy.node} says why; its disk needs space for a snapshot, and the"
         " network must carry it faster than clients write",
@@ -60,11 +60,11 @@ def _stalled(leader: int, copy: Stalled) -> Trouble:
     )
 
 
-def restarting(known: Known) -> list[Trouble]:
-    found: dict[Trouble, list[int]] = {}
+def restarting(known: ClusterView) -> list[Problem]:
+    found: dict[Problem, list[int]] = {}
     for each in known.nodes:
         for copy in each.vitals.restarting:
-            trouble = Trouble(
+            trouble = Problem(
                 f"the copy from node {each.node} to node {copy.node} keeps starting over",
                 f"the logs of both nodes say why; if node {copy.node} is too slow, let clients"
                 f" write less, or raise log_bytes_max on node {each.node}",
@@ -74,7 +74,7 @@ def restarting(known: Known) -> list[Trouble]:
     return [about(sorted(numbers), trouble) for trouble, numbers in found.items()]
 
 
-def _overloaded(node: int, busy: Busy) -> Trouble:
+def _overloaded(node: int, busy: BusyPartition) -> Problem:
     sentence = (
         f"node {node} refuses {busy.refused_per_s} requests a second, and completes"
         f" {busy.done_per_s}"
@@ -84,13 +84,13 @@ def _overloaded(node: int, busy: Busy) -> Trouble:
         "reduce the clients' concurrency, or spread the load over more keys, queues or streams, so"
         " that more partitions share it"
     )
-    return about([busy.partition], Trouble(full, advice, (node,), redacted=sentence))
+    return about([busy.partition], Problem(full, advice, (node,), redacted=sentence))
 
 
-def refusing(known: Known) -> list[Trouble]:
+def refusing(known: ClusterView) -> list[Problem]:
     found = [_overloaded(each.node, busy) for each in known.nodes for busy in each.vitals.busy]
     return found + [
-        Trouble(
+        Problem(
             f"node {each.node} refuses writes to the partitions that it leads: its log is too long",
             f"the log messages of node {each.node} say what keeps old entries from being deleted",
             (each.node,),
@@ -100,9 +100,9 @@ def refusing(known: Known) -> list[Trouble]:
     ]
 
 
-def engine_failing(known: Known) -> list[Trouble]:
+def engine_failing(known: ClusterView) -> list[Problem]:
     return [
-        Trouble(
+        Problem(
             f"the engine of node {each.node} has failed {each.vitals.engine_failures} times in a"
             f" row; the last one {each.vitals.engine_ending}",
             f"the log of node {each.node} says why; a run that brings it down is among those of"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from cluster.gate import refusals
-from cluster.gate.counts import Counts
-from cluster.gate.gate import Gate
-from cluster.gate.large_redis import LargeRedis
-from cluster.util.byte_budget import LARGE_BYTES, Room
+from cluster.gate.counts import RequestStats
+from cluster.gate.gate import AccessGate
+from cluster.gate.large_redis import RedisLimitsSwitch
+from cluster.util.byte_budget import LARGE_BYTES, ByteBudget
 from cluster.util.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
@@ -49,25 +49,28 @@ class Admission:
     )
 
     def __init__(
-        self, limits: AdmissionLimits, gate: Gate | None = None, memory: MemoryBudget | None = None
+        self,
+        limits: AdmissionLimits,
+        gate: AccessGate | None = None,
+        memory: MemoryBudget | None = None,
     ) -> None:
         self.memory = memory or MemoryBudget(limits.answers_bytes_max)
         self._calls_max, self._waiting_max = limits.calls_max, limits.waiting_max
-        self.gate = gate or Gate()
+        self.gate = gate or AccessGate()
         """Who gets in at all."""
         self.calls = 0
         """Unanswered calls: one for each partition that a request needs."""
         self.blocked = 0
         """Blocked calls among them. They may take minutes, so a lower limit leaves room for
         others."""
-        self.writes = Room(limits.calls_bytes_max)
+        self.writes = ByteBudget(limits.calls_bytes_max)
         """Byte budget for arguments of unanswered writes, and of large reads."""
-        self.gathered = Room(limits.answers_bytes_max)
+        self.gathered = ByteBudget(limits.answers_bytes_max)
         """Byte budget for results of some partitions, kept until the others have answered."""
         self.unread = self.memory.unread
         """Byte budget for answers that clients have not read."""
-        self.large_redis = LargeRedis()
-        self.counts = Counts()
+        self.large_redis = RedisLimitsSwitch()
+        self.counts = RequestStats()
         """Answered requests, for metrics."""
 
     def admit(self, write_bytes: int, *, blocks: bool) -> Refusal | None:

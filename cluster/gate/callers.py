@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate import refusals
 from cluster.gate.grants import ANYBODY, NOBODY, OWN, Grant
-from cluster.gate.needs import IN_NAMESPACE, OF_NODE, needs_of
+from cluster.gate.permissions import IN_NAMESPACE, OF_NODE, needs_of
 from flo.wire.messages.access import Auth
 from flo.wire.registry import OP_OF_REQUEST
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from ipaddress import IPv4Address, IPv6Address
 
-    from cluster.gate.gate import Gate
+    from cluster.gate.gate import AccessGate
     from flo.wire.status import Refusal
 
 
@@ -54,7 +54,7 @@ def origin_of(
 
 
 class Caller:
-    """Made by `Gate.enter`, which keeps `grant` up to date until `leave`."""
+    """Made by `AccessGate.enter`, which keeps `grant` up to date until `leave`."""
 
     __slots__ = (
         "changes",
@@ -68,7 +68,7 @@ class Caller:
     )
 
     def __init__(
-        self, gate: Gate, door: str, origin: Origin, on_withdrawn: Callable[[], None] | None
+        self, gate: AccessGate, door: str, origin: Origin, on_withdrawn: Callable[[], None] | None
     ) -> None:
         self.gate = gate
         self.door = door

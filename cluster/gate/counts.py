@@ -48,7 +48,7 @@ class Histogram:
         self.seconds += seconds * times
 
 
-class Tally:
+class OperationStats:
     """The requests for one operation through one door."""
 
     __slots__ = (
@@ -127,24 +127,24 @@ def _reason_of(refusal: Refusal) -> str:
     return "level" if needs_upgrade(refusal) else ""
 
 
-class Counts:
+class RequestStats:
     """The tallies of one node."""
 
     def __init__(self) -> None:
-        self.tallies: dict[tuple[str, str], Tally] = {}
+        self.tallies: dict[tuple[str, str], OperationStats] = {}
         """By door and operation."""
         self.reasons = dict.fromkeys(REASONS, 0)
         """Requests that the cluster could not take, by why."""
-        self._unseen = Tally(dict.fromkeys(REASONS, 0), is_work=False)
+        self._unseen = OperationStats(dict.fromkeys(REASONS, 0), is_work=False)
 
-    def tally(self, door: str, operation: str, *, is_work: bool = True) -> Tally:
+    def tally(self, door: str, operation: str, *, is_work: bool = True) -> OperationStats:
         """`operation` must come from a fixed table, never from a client."""
         found = self.tallies.get((door, operation))
         if found is None:
-            found = self.tallies[door, operation] = Tally(self.reasons, is_work=is_work)
+            found = self.tallies[door, operation] = OperationStats(self.reasons, is_work=is_work)
         return found
 
-    def of_request(self, door: str, request: type) -> Tally:
+    def of_request(self, door: str, request: type) -> OperationStats:
         """The tally for the router. A RESP door counts commands itself, as a request carries any
         number of them, or a part of one."""
         operation = OP_OF_REQUEST.get(request)

@@ -29,7 +29,7 @@ _ADDRESSES_MAX: Final = 1000
 _NEVER: Final = 1 << 62
 
 
-class Gate:
+class AccessGate:
     """The keys in force on one node, and its callers. Call `tick` often.
 
     With `is_required` callers need a key from the start. Each line of `secret` gives a key with all

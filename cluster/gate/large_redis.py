@@ -17,7 +17,7 @@ def _newest() -> int:
     return NEWEST
 
 
-class LargeRedis:
+class RedisLimitsSwitch:
     __slots__ = ("_is_allowed", "level")
 
     def __init__(self) -> None:

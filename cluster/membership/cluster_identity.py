@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cluster.control.document import CONTROL
 from cluster.control.identity_row import KEY, encode_row, identity_in
 from cluster.control.keys import NAMESPACE
-from cluster.gate.ask import Ask, Asker
 from cluster.gate.counts import OWN
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services.control_calls import control_relay, read_row
-from cluster.services.multi_step import Performance
+from cluster.services.multi_step import MultiStepExecution
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
 from flo._util.system import sync_file
 from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead
 from flo.wire.messages.node import ClusterIdentity
-from flo.wire.messages.run import Expected
+from flo.wire.messages.run import ExpectedVersion
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ FILE: Final = "identity.json"
 _AGAIN_S: Final = 0.5
 
 
-class _Basis(NamedTuple):
+class _ValidityKey(NamedTuple):
     """A copy is valid while these stay the same. A node whose disk was lost may have founded a
     cluster of its own before it met the former one."""
 
@@ -48,7 +48,7 @@ class _Basis(NamedTuple):
     is_founder: bool
 
 
-class IdentityKeeper:
+class IdentityManager:
     """Reads the row once after a start, and writes it if there is none. Call `tick` often.
 
     Both are ordinary calls of the control partition, so its leader may have an earlier release.
@@ -88,12 +88,14 @@ class IdentityKeeper:
         if self._basis.is_founder and (control is None or not control.group.leader):
             return
         self._is_asking = True
-        asked = Ask(SystemRead(NAMESPACE, 0, KEY), None, Asker(door=OWN))
+        asked = ClientRequest(SystemRead(NAMESPACE, 0, KEY), None, ProtocolLimits(door=OWN))
         done = partial(self._answered, self._basis)
-        performance = Performance(control_relay(dispatcher), asked, dispatcher.timeout_s, done)
+        performance = MultiStepExecution(
+            control_relay(dispatcher), asked, dispatcher.timeout_s, done
+        )
         performance.begin(_read_or_write(self._basis.cluster_id, known or secrets.token_hex(16)))
 
-    def _answered(self, basis: _Basis, answer: Answer) -> None:
+    def _answered(self, basis: _ValidityKey, answer: Answer) -> None:
         self._is_asking = False
         if not isinstance(answer, ClusterIdentity):
             self._ask_at = self._dispatcher.now() + _AGAIN_S
@@ -103,8 +105,8 @@ class IdentityKeeper:
                 self._identity = answer.identity
                 self._disk.submit(self._store, basis, answer.identity)
 
-    def _present_basis(self) -> _Basis:
-        return _Basis(self._directory.founding.cluster_id, self._directory.is_founder)
+    def _present_basis(self) -> _ValidityKey:
+        return _ValidityKey(self._directory.founding.cluster_id, self._directory.is_founder)
 
     def _load(self) -> str:
         try:
@@ -115,7 +117,7 @@ class IdentityKeeper:
         basis = (content.get("cluster_id"), content.get("is_founder"))
         return str(content["identity"]) if basis == self._basis else ""
 
-    def _store(self, basis: _Basis, identity: str) -> None:
+    def _store(self, basis: _ValidityKey, identity: str) -> None:
         """Blocks."""
         try:
             write_sealed(self._path, {**basis._asdict(), "identity": identity}, sync_file)
@@ -130,7 +132,7 @@ def _read_or_write(cluster_id: str, proposed: str) -> Script[Answer]:
         stored = "" if row is None else identity_in(row.value, cluster_id)
         if stored:
             return ClusterIdentity(stored)
-        expected = Expected(KEY, 0 if row is None else row.version)
+        expected = ExpectedVersion(KEY, 0 if row is None else row.version)
         change = SystemChange(KEY, encode_row(cluster_id, proposed))
         answer = yield SystemCommit(NAMESPACE, 0, (expected,), (change,))
         if not isinstance(answer, Refusal):

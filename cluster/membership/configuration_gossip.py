@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 CONFIGURATIONS: Final = 52
 
 
-class ConfigurationNews:
+class ConfigurationGossip:
     """Only programs that know configuration entries can be connected once there is one."""
 
     def __init__(self, topology: Topology) -> None:

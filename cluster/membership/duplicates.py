@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.peers.identity import RefusalCode, Refused
+from cluster.peers.identity import PeerRefusal, RefusalCode
 
 if TYPE_CHECKING:
     from cluster.peers.identity import Identity
-    from cluster.raft.pulses import Pulses
+    from cluster.raft.heartbeats import NodeHeartbeats
     from cluster.raft.types import NodeId
     from cluster.util.clock import Clock
 
@@ -17,14 +17,14 @@ _PROOF_S: Final = 2.0
 _FORGET_S: Final = 10.0
 
 
-class Duplicates:
-    def __init__(self, clock: Clock, pulses: Pulses) -> None:
+class DuplicateNodeDetector:
+    def __init__(self, clock: Clock, pulses: NodeHeartbeats) -> None:
         self._clock = clock
         self._pulses = pulses
         self._refused: dict[NodeId, tuple[float, float]] = {}
         """The first and the last refusal during the present link of a node."""
 
-    def refuse(self, identity: Identity, linked: Identity | None) -> Refused | None:
+    def refuse(self, identity: Identity, linked: Identity | None) -> PeerRefusal | None:
         """`linked` is the connected node with the same id."""
         node_id, now = identity.node_id, self._clock.monotonic()
         if linked is None or linked.incarnation != identity.incarnation:
@@ -33,7 +33,7 @@ class Duplicates:
             return None
         first, last = self._refused.get(node_id, (now, now))
         self._refused[node_id] = (first if now < last + _FORGET_S else now), now
-        return Refused(
+        return PeerRefusal(
             RefusalCode.NOT_READY,
             f"node {node_id} is already connected, from {linked.client_address}, with the same"
             f" directory identity as {identity.client_address}: unless it has just restarted, stop"

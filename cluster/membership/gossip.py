@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 NEWS: Final = 48
 
 
-class PeerNews:
+class PeerGossip:
     def __init__(
         self, topology: "Topology", clocks: "PeerClocks", clock: "Clock", timing: "Timing"
     ) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from cluster.control import changes
 from cluster.control.changes import ChangeRefused
 from cluster.control.document import ACTIVE, LEAVING, NodeRecord
-from cluster.control.joining import REFUSED, WAIT, Welcome, applicant_of
+from cluster.control.joining import REFUSED, WAIT, JoinResponse, applicant_of
 from cluster.levels import MACHINES, MEMBERS, release_of
 from cluster.membership.registry import Change
 from cluster.storage.sealed_files import DataDirectoryError
@@ -20,18 +20,18 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from cluster.control.data_directory import DataDirectory
-    from cluster.control.document import Document
-    from cluster.control.joining import Applicant
+    from cluster.control.document import MembershipDocument
+    from cluster.control.joining import JoinRequest
     from cluster.control.topology import Topology
-    from cluster.membership.registry import Changed, Registry
+    from cluster.membership.registry import ChangeResult, Registry
     from cluster.peers.identity import Identity
-    from cluster.services.access import Access
+    from cluster.services.access import ApiKeySync
     from cluster.util.addresses import Address
 
 logger = logging.getLogger("flo.members")
 
 
-class Reception:
+class JoinHandler:
     """`linked` are the connected nodes, and `machine` is the one in this node's settings."""
 
     def __init__(
@@ -39,7 +39,7 @@ class Reception:
         topology: Topology,
         directory: DataDirectory,
         registry: Registry,
-        access: Access,
+        access: ApiKeySync,
         linked: Mapping[int, Identity],
         *,
         machine: str = "",
@@ -54,7 +54,7 @@ class Reception:
     def receive(
         self, guest: Identity, question: list[object], answer: Callable[[list[object]], None]
     ) -> None:
-        """See `cluster.peers.guests.OnGuest`."""
+        """See `cluster.peers.join_connections.OnGuest`."""
         try:
             applicant = applicant_of(question)
         except ValueError as error:
@@ -86,7 +86,7 @@ class Reception:
         """Raises the level. Siblings join only when it is reached: until then a former release
         could be started, and would drop the names of machines."""
 
-        def named(outcome: Changed | Refusal) -> None:
+        def named(outcome: ChangeResult | Refusal) -> None:
             why = outcome.message if isinstance(outcome, Refusal) else "it is being raised"
             answer([WAIT, f"several processes on a machine need level {MACHINES}: {why}"])
 
@@ -121,7 +121,7 @@ class Reception:
             return "the upgrade is held: end it with `flo cluster upgrade --now` first"
         return ""
 
-    def _member(self, document: Document, applicant: Applicant) -> int:
+    def _member(self, document: MembershipDocument, applicant: JoinRequest) -> int:
         """The member whose place the applicant asks for; 0 for none."""
         if applicant.node_id:
             return applicant.node_id if applicant.node_id in document.nodes else 0
@@ -134,7 +134,7 @@ class Reception:
         addresses = self._topology.told_addresses.get(node) or self._topology.addresses_of(node)
         return str(addresses[0]) if addresses else ""
 
-    def _replace(self, node: int, applicant: Applicant) -> list[object]:
+    def _replace(self, node: int, applicant: JoinRequest) -> list[object]:
         """It needs no majority: the new directory has no vote before leaders have added it."""
         own_id, document = self._topology.node_id, self._topology.document
         if node == own_id or node in self._linked:
@@ -156,8 +156,12 @@ class Reception:
         return self._welcome(node, document._replace(nodes=nodes))
 
     def _join(
-        self, applicant: Applicant, incarnation: str, refusals: list[str], document: Document
-    ) -> Document:
+        self,
+        applicant: JoinRequest,
+        incarnation: str,
+        refusals: list[str],
+        document: MembershipDocument,
+    ) -> MembershipDocument:
         """Notes in `refusals` what asking again would not change."""
         if changes.id_of_joined(document, incarnation):
             return document
@@ -176,7 +180,7 @@ class Reception:
             refusals.append(str(refused))
             raise
 
-    def _with_own_machine(self, document: Document) -> Document:
+    def _with_own_machine(self, document: MembershipDocument) -> MembershipDocument:
         """This node gets its machine in the change that adds a sibling, if not before."""
         own_id = self._topology.node_id
         named = changes.set_machine(document, own_id, self._machine)
@@ -189,7 +193,7 @@ class Reception:
         incarnation: str,
         refusals: list[str],
         answer: Callable[[list[object]], None],
-        outcome: Changed | Refusal,
+        outcome: ChangeResult | Refusal,
     ) -> None:
         if isinstance(outcome, Refusal):
             answer([REFUSED if refusals else WAIT, outcome.message])
@@ -203,13 +207,13 @@ class Reception:
         else:
             answer(self._welcome(changes.id_of_joined(outcome.after, incarnation), outcome.after))
 
-    def _welcome(self, node: int, document: Document) -> list[object]:
+    def _welcome(self, node: int, document: MembershipDocument) -> list[object]:
         founding = self._directory.founding
         known = document._replace(cluster_id=founding.cluster_id)
-        return Welcome(node, founding, known, self._access.gate.table).to_message()
+        return JoinResponse(node, founding, known, self._access.gate.table).to_message()
 
 
-def _check_id(document: Document, node_id: int) -> None:
+def _check_id(document: MembershipDocument, node_id: int) -> None:
     if node_id in (0, document.next_id):
         return
     if document.is_removed(node_id):

@@ -13,17 +13,17 @@ import logging
 from math import inf
 from typing import TYPE_CHECKING, Final
 
+from cluster.raft.heartbeats import PULSE_S
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.pulses import PULSE_S
-from cluster.storage.log_marks import PEERS_MAX, Mark
+from cluster.storage.log_marks import PEERS_MAX, SyncPosition
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
 
-    from cluster.control.devices import Devices
+    from cluster.control.devices import NodeEnvironment
     from cluster.control.topology import Topology
     from cluster.raft.types import NodeId
-    from cluster.storage.log_marks import LogMarks
+    from cluster.storage.log_marks import SyncPositions
 
 logger = logging.getLogger("flo.node")
 
@@ -38,16 +38,21 @@ SYNC_EVERY_S: Final = 5.0
 _INCARNATION_BYTES: Final = 16
 
 
-class MarkGossip:
+class SyncPositionGossip:
     """Create it before the log is written. Call `tick` often."""
 
     def __init__(
-        self, marks: LogMarks, incarnation: str, start_id: int, topology: Topology, devices: Devices
+        self,
+        marks: SyncPositions,
+        incarnation: str,
+        start_id: int,
+        topology: Topology,
+        devices: NodeEnvironment,
     ) -> None:
         self._marks = marks
         self._topology = topology
         self._devices = devices
-        self._own = Mark(bytes.fromhex(incarnation), start_id, marks.batch, marks.batch)
+        self._own = SyncPosition(bytes.fromhex(incarnation), start_id, marks.batch, marks.batch)
         self._readers: dict[NodeId, bytes] = {}
         self._heard = {topology.node_id}
         self._wait_until = inf
@@ -107,7 +112,7 @@ class MarkGossip:
         for node_id in self._readers:
             self._send(node_id, self._own)
 
-    def _check(self, sender: NodeId, mark: Mark) -> None:
+    def _check(self, sender: NodeId, mark: SyncPosition) -> None:
         own = self._own
         if mark.start_id != own.start_id and mark.last > own.first:
             self._marks.note_lost(mark.last)
@@ -117,7 +122,7 @@ class MarkGossip:
                 " or its disk has lost writes"
             )
 
-    def _learn(self, sender: NodeId, mark: Mark) -> None:
+    def _learn(self, sender: NodeId, mark: SyncPosition) -> None:
         peers = self._marks.peers
         known, is_direct = (
             peers.get(mark.incarnation),
@@ -143,13 +148,13 @@ class MarkGossip:
                 self.delays_elections = False
                 self._marks.accept_location()
 
-    def _send(self, node_id: NodeId, *marks: Mark) -> None:
+    def _send(self, node_id: NodeId, *marks: SyncPosition) -> None:
         self._devices.network.send(node_id, [MARKS, *map(list, marks)])
 
 
-def _mark_of(row: object) -> Mark:
+def _mark_of(row: object) -> SyncPosition:
     match row:
         case [bytes(incarnation), int(start_id), int(first), int(last), *_]:
             if len(incarnation) == _INCARNATION_BYTES and start_id >= 0 and 0 <= first <= last:
-                return Mark(incarnation, start_id, first, last)
+                return SyncPosition(incarnation, start_id, first, last)
     raise MalformedMessageError("a log mark of an unknown form")

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.control import orders
+from cluster.control import operator_commands
 from cluster.control.changes import ChangeRefused
 from cluster.control.document import CONTROL
 from cluster.gate import refusals
-from cluster.membership.registry import Change, Changed, refusal_of
+from cluster.membership.registry import Change, ChangeResult, refusal_of
 from flo.wire.messages import member as wire
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from cluster.control.document import Document, Placement
+    from cluster.control.document import MembershipDocument, Placement
     from cluster.control.topology import Topology
     from cluster.control.upgrade import Upgrade
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.membership.registry import Registry
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import DoneCallback
@@ -62,7 +62,7 @@ class MemberCalls:
         router.serve(wire.MembersChange, self._change)
         router.serve(wire.MembersRead, self._read)
 
-    def _change(self, asked: Ask, done: DoneCallback) -> None:
+    def _change(self, asked: ClientRequest, done: DoneCallback) -> None:
         order = cast(wire.MembersChange, asked.body)
         mistake = _mistake_in(order)
         if mistake is not None:
@@ -70,16 +70,16 @@ class MemberCalls:
             return
         scenes = [self._scene()]
         try:
-            orders.check_control(self._topology.document, scenes[0])
+            operator_commands.check_control(self._topology.document, scenes[0])
         except ChangeRefused as refused:
             done(refusal_of(refused))
             return
 
-        def edit(document: Document) -> Document:
+        def edit(document: MembershipDocument) -> MembershipDocument:
             scenes[0] = self._scene()
-            return orders.carry_out(document, order, scenes[0])
+            return operator_commands.carry_out(document, order, scenes[0])
 
-        def changed(outcome: Changed | Refusal) -> None:
+        def changed(outcome: ChangeResult | Refusal) -> None:
             if isinstance(outcome, Refusal):
                 done(outcome)
                 return
@@ -89,7 +89,7 @@ class MemberCalls:
                 for number, old in before.plan.items()
                 if old != after.plan[number]
             ]
-            notes = orders.notes(before, after, order, scenes[0])
+            notes = operator_commands.notes(before, after, order, scenes[0])
             done(wire.MembersChanged(after != before, tuple(steps), tuple(notes)))
 
         action, detail = _AUDITED[order.kind]
@@ -98,10 +98,10 @@ class MemberCalls:
         )
         self._registry.change(change, changed, asked)
 
-    def _scene(self) -> orders.Scene:
+    def _scene(self) -> operator_commands.ClusterView:
         topology, upgrade = self._topology, self._upgrade
         nodes = topology.document.nodes
-        return orders.Scene(
+        return operator_commands.ClusterView(
             frozenset([node for node in nodes if upgrade.is_connected(node)]),
             topology.groups,
             {node: upgrade.level_of(node) for node in nodes},
@@ -116,7 +116,7 @@ class MemberCalls:
         levels = [each.replica.level for each in of_data if each.group.is_named]
         return min(levels, default=self._registry.level)
 
-    def _read(self, _asked: Ask, done: DoneCallback) -> None:
+    def _read(self, _asked: ClientRequest, done: DoneCallback) -> None:
         def refreshed(is_current: bool) -> None:
             done(self._state(is_current=is_current))
 
@@ -165,7 +165,7 @@ def _step(
 def _mistake_in(order: wire.MembersChange) -> str | None:
     if order.kind not in _AUDITED:
         return f"there is no change of kind {order.kind}"
-    kind = orders.FOR_ONE_NODE.get(order.kind, order.kind)
+    kind = operator_commands.FOR_ONE_NODE.get(order.kind, order.kind)
     if bool(order.node) != (kind in (wire.REMOVE, wire.DRAIN, wire.UNDRAIN)):
         return "a removal and a drain name one node, and other changes none"
     if bool(order.replication or order.zones) != (order.kind == wire.SET):

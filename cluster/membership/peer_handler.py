@@ -5,18 +5,18 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.control.admission import admit
 from cluster.control.data_directory import DataDirectory
-from cluster.control.places import Places
+from cluster.control.node_id_guard import NodeIdGuard
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS as ACCESS_LEVEL
 from cluster.levels import MEMBERS, PULSES
-from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationNews
-from cluster.membership.duplicates import Duplicates
-from cluster.membership.gossip import NEWS, PeerNews
+from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationGossip
+from cluster.membership.duplicates import DuplicateNodeDetector
+from cluster.membership.gossip import NEWS, PeerGossip
 from cluster.membership.inbox import Inbox
-from cluster.membership.mark_gossip import MARKS, MarkGossip
+from cluster.membership.mark_gossip import MARKS, SyncPositionGossip
 from cluster.raft.configuration import FOUNDING
+from cluster.raft.heartbeats import NodeHeartbeats
 from cluster.raft.messages import KINDS, PREVOTE, PREVOTE_REPLY, PULSE, MalformedMessageError
-from cluster.raft.pulses import Pulses
 from cluster.raft.timing import Timing
 from cluster.raft.types import ELECTION_TIMEOUT_S
 from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
@@ -32,18 +32,18 @@ if TYPE_CHECKING:
 
     from cluster.control.topology import Topology
     from cluster.control.upgrade import Upgrade
-    from cluster.peers.identity import Identity, Refused
+    from cluster.peers.identity import Identity, PeerRefusal
     from cluster.raft.types import NodeId
     from cluster.routing.dispatch import Dispatcher
-    from cluster.routing.forwarding import Forwarding
+    from cluster.routing.forwarding import CallForwarder
     from cluster.routing.partitions import LocalPartition
-    from cluster.services.access import Access
+    from cluster.services.access import ApiKeySync
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.node")
 
 
-def _unanswered(_node_id: "NodeId", _refused: "Refused") -> bool:
+def _unanswered(_node_id: "NodeId", _refused: "PeerRefusal") -> bool:
     return False
 
 
@@ -63,33 +63,33 @@ class NodePeerHandler:
         takeover_wait_s: float = 10.0,
         election_timeout_s: float = ELECTION_TIMEOUT_S,
     ) -> None:
-        self._places = Places(clock, takeover_wait_s)
-        self.configurations = ConfigurationNews(topology)
+        self._places = NodeIdGuard(clock, takeover_wait_s)
+        self.configurations = ConfigurationGossip(topology)
         self.linked: dict[NodeId, Identity] = {}
         """The connected nodes; some may have joined since this node's document of members."""
-        self.on_refusal: Callable[[NodeId, Refused], bool] = _unanswered
+        self.on_refusal: Callable[[NodeId, PeerRefusal], bool] = _unanswered
         """Returns true if this node has drawn the consequence, so that no error is left."""
         self._directory = directory
         self._topology = topology
         self._clock = clock
         self.clocks = PeerClocks(clock)
         self.timing = Timing()
-        self.news = PeerNews(topology, self.clocks, clock, self.timing)
+        self.news = PeerGossip(topology, self.clocks, clock, self.timing)
         self.reports = Reports(clock)
-        self.pulses = Pulses(self.timing, election_timeout_s)
-        self.duplicates = Duplicates(clock, self.pulses)
-        self.marks: MarkGossip | None = None
+        self.pulses = NodeHeartbeats(self.timing, election_timeout_s)
+        self.duplicates = DuplicateNodeDetector(clock, self.pulses)
+        self.marks: SyncPositionGossip | None = None
         self._has_lost_entries = False
         self.broadcast = Broadcast(clock, self.timing)
         self.calls = NodeCalls(clock)
         self._partitions: Mapping[int, LocalPartition] = {}
         self._takes_part: set[int] = set()
-        self._forwarding: Forwarding
+        self._forwarding: CallForwarder
         self._dispatcher: Dispatcher
         self._request_turn: Callable[[int], None]
         self._upgrade: Upgrade
         self.inbox: Inbox
-        self._access: Access | None = None
+        self._access: ApiKeySync | None = None
         self._on_control: Callable[[], None] | None = None
         self._verified: dict[NodeId, Identity] = {}
 
@@ -97,12 +97,12 @@ class NodePeerHandler:
         self,
         *,
         partitions: "Mapping[int, LocalPartition]",
-        forwarding: "Forwarding",
+        forwarding: "CallForwarder",
         dispatcher: "Dispatcher",
         request_turn: "Callable[[int], None]",
         upgrade: "Upgrade",
         call_soon: "Callable[[Callable[[], None]], object]",
-        access: "Access | None" = None,
+        access: "ApiKeySync | None" = None,
         on_control: "Callable[[], None] | None" = None,
     ) -> None:
         """Sets the parts that can only be created after the network, which needs this handler.
@@ -124,7 +124,7 @@ class NodePeerHandler:
 
     # --- PeerHandler ---
 
-    def verify(self, identity: "Identity") -> "Refused | None":
+    def verify(self, identity: "Identity") -> "PeerRefusal | None":
         document = self._topology.document
         refused = admit(self._directory, identity, document) or self._places.refuse(identity)
         refused = refused or self.duplicates.refuse(identity, self.linked.get(identity.node_id))
@@ -194,7 +194,7 @@ class NodePeerHandler:
         self.calls.disconnected(node_id)
         self._dispatcher.peer_changed()
 
-    def on_refused(self, node_id: "NodeId", refused: "Refused") -> None:
+    def on_refused(self, node_id: "NodeId", refused: "PeerRefusal") -> None:
         if self.on_refusal(node_id, refused):
             return
         self.reports.refused_by.add(node_id)

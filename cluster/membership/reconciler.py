@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.control import changes
 from cluster.control.document import CONTROL, LEAVING, decode_document, read_document
-from cluster.membership.registry import Change, Changed
+from cluster.membership.registry import Change, ChangeResult
 from cluster.util.addresses import is_every_interface
 from flo.wire.status import Refusal
 
@@ -26,7 +26,7 @@ _LOOK_EVERY_S: Final = 0.25
 _AGAIN_S: Final = 2.0
 
 
-class Steward:
+class MembershipReconciler:
     """`zone` and `machine` are those in this node's settings, "" for none. Call `tick` often."""
 
     def __init__(
@@ -67,7 +67,7 @@ class Steward:
             self._is_changing = True
             self._registry.change(change, partial(self._changed, now))
 
-    def _changed(self, begun_at: float, outcome: Changed | Refusal) -> None:
+    def _changed(self, begun_at: float, outcome: ChangeResult | Refusal) -> None:
         self._is_changing = False
         if isinstance(outcome, Refusal):
             self._look_at = begun_at + _AGAIN_S

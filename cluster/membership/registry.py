@@ -7,23 +7,29 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.control import keys
 from cluster.control.changes import ChangeRefused
-from cluster.control.document import CONTROL, KEY, Document, decode_document, founding_document
-from cluster.gate.ask import Ask, Asker
+from cluster.control.document import (
+    CONTROL,
+    KEY,
+    MembershipDocument,
+    decode_document,
+    founding_document,
+)
 from cluster.gate.counts import OWN
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.levels import MACHINES, MEMBERS
 from cluster.services.audit import log_record
 from cluster.services.control_calls import control_relay, read_row
-from cluster.services.multi_step import Performance
+from cluster.services.multi_step import MultiStepExecution
 from flo.wire.messages.core import Done
 from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead
-from flo.wire.messages.run import Expected
+from flo.wire.messages.run import ExpectedVersion
 from flo.wire.run_terms import DATA_BYTES_MAX
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from cluster.control.founding import FoundingConfig
+    from cluster.control.bootstrap_config import BootstrapConfig
     from cluster.control.topology import Topology
     from cluster.control.upgrade import Upgrade
     from cluster.partition.partition import Partition
@@ -41,7 +47,7 @@ _TOO_LARGE: Final = Refusal(
 
 
 class Change(NamedTuple):
-    edit: Callable[[Document], Document]
+    edit: Callable[[MembershipDocument], MembershipDocument]
     """It raises ChangeRefused, and may be called several times."""
     action: str
     name: str = ""
@@ -53,9 +59,9 @@ class Change(NamedTuple):
     """If not, it is refused until the cluster has the level that it needs."""
 
 
-class Changed(NamedTuple):
-    before: Document
-    after: Document
+class ChangeResult(NamedTuple):
+    before: MembershipDocument
+    after: MembershipDocument
 
 
 class Registry:
@@ -65,7 +71,7 @@ class Registry:
     def __init__(
         self,
         topology: Topology,
-        founding: FoundingConfig,
+        founding: BootstrapConfig,
         dispatcher: Dispatcher,
         *,
         groups: Mapping[int, Partition],
@@ -85,7 +91,10 @@ class Registry:
         """The version of the row that `refresh` has read last."""
 
     def change(
-        self, change: Change, done: Callable[[Changed | Refusal], None], asked: Ask | None = None
+        self,
+        change: Change,
+        done: Callable[[ChangeResult | Refusal], None],
+        asked: ClientRequest | None = None,
     ) -> None:
         """Makes a change for a client that has `asked`, or for this node itself."""
         if change.is_dry and not self._may_have_row:
@@ -95,13 +104,15 @@ class Registry:
         if refusal is not None:
             done(refusal)
             return
-        outcome: list[Changed] = []
+        outcome: list[ChangeResult] = []
 
         def answered(answer: Answer) -> None:
             done(answer if isinstance(answer, Refusal) else outcome[-1])
 
-        asked = asked or Ask(SystemRead(keys.NAMESPACE, 0, KEY), None, Asker(door=OWN))
-        performance = Performance(self._relay, asked, self._timeout_s, answered)
+        asked = asked or ClientRequest(
+            SystemRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(door=OWN)
+        )
+        performance = MultiStepExecution(self._relay, asked, self._timeout_s, answered)
         performance.begin(self._commit(change, asked, outcome))
 
     def refresh(self, done: Callable[[bool], None]) -> None:
@@ -113,8 +124,8 @@ class Registry:
         def answered(answer: Answer) -> None:
             done(not isinstance(answer, Refusal))
 
-        asked = Ask(SystemRead(keys.NAMESPACE, 0, KEY), None, Asker(door=OWN))
-        Performance(self._relay, asked, _REFRESH_S, answered).begin(self._refresh())
+        asked = ClientRequest(SystemRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(door=OWN))
+        MultiStepExecution(self._relay, asked, _REFRESH_S, answered).begin(self._refresh())
 
     @property
     def level(self) -> int:
@@ -132,13 +143,15 @@ class Registry:
             self._topology.adopt(decode_document(row.value))
         return Done()
 
-    def _tried(self, change: Change, before: Document) -> Changed | Refusal:
+    def _tried(self, change: Change, before: MembershipDocument) -> ChangeResult | Refusal:
         try:
-            return Changed(before, self._with_level(change, before, change.edit(before)))
+            return ChangeResult(before, self._with_level(change, before, change.edit(before)))
         except ChangeRefused as refused:
             return refusal_of(refused)
 
-    def _commit(self, change: Change, asked: Ask, outcome: list[Changed]) -> Script[Answer]:
+    def _commit(
+        self, change: Change, asked: ClientRequest, outcome: list[ChangeResult]
+    ) -> Script[Answer]:
         """It begins again whenever another change has come between."""
         while True:
             row = yield from read_row(KEY)
@@ -157,18 +170,18 @@ class Registry:
                 return _TOO_LARGE
             name = change.name.encode()
             record = self._audit.record(asked.caller, change.action, b"", name, change.detail)
-            expected = Expected(KEY, 0 if row is None else row.version)
+            expected = ExpectedVersion(KEY, 0 if row is None else row.version)
             writes = SystemChange(KEY, value), record
             answer = yield SystemCommit(keys.NAMESPACE, 0, (expected,), writes)
             if not isinstance(answer, Refusal):
                 log_record(record)
                 self._topology.adopt(after)
-                outcome.append(Changed(before, after))
+                outcome.append(ChangeResult(before, after))
                 return Done()
             if answer.reason is not Reason.CAS_MISMATCH:
                 return answer
 
-    def _present(self, value: bytes | None) -> Document:
+    def _present(self, value: bytes | None) -> MembershipDocument:
         topology = self._topology
         stored = None if value is None else decode_document(value)
         if stored is not None and stored.cluster_id == topology.cluster_id:
@@ -180,7 +193,9 @@ class Registry:
             nodes[node] = record._replace(address=str(addresses[0]) if addresses else "")
         return first._replace(cluster_id=topology.cluster_id, nodes=nodes)
 
-    def _with_level(self, change: Change, before: Document, after: Document) -> Document:
+    def _with_level(
+        self, change: Change, before: MembershipDocument, after: MembershipDocument
+    ) -> MembershipDocument:
         """Only nodes that know configuration entries follow a change of members or plan, and only
         those that know machines keep them."""
         needed = MEMBERS if _to_follow(after) != _to_follow(before) else 0
@@ -202,7 +217,7 @@ def refusal_of(refused: ChangeRefused) -> Refusal:
     return Refusal(Reason.CONDITION_FAILED, Ran.NO, str(refused))
 
 
-def _to_follow(document: Document) -> tuple[object, ...]:
+def _to_follow(document: MembershipDocument) -> tuple[object, ...]:
     """What nodes have to act on; addresses, zones and a hold need no level."""
     states = {node: record.state for node, record in document.nodes.items()}
     return document.plan, document.replication, states

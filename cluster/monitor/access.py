@@ -12,7 +12,7 @@ from cluster.util.failure import entry_in
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.findings.cluster_view import Vitals
+    from cluster.findings.cluster_view import NodeHealth
     from cluster.gate.grants import TrustedNetwork
     from cluster.monitor.sources import Sources
 
@@ -24,7 +24,7 @@ class AccessWatch:
         self._legacy_secret = has_legacy_secret(sources.config.secret)
         self._legacy_key = has_legacy_key(sources.config.encryption_key)
 
-    def look(self, vitals: "Vitals") -> "Vitals":
+    def look(self, vitals: "NodeHealth") -> "NodeHealth":
         sources, config = self._sources, self._sources.config
         gate = sources.parts.router.admission.gate
         # A node that is behind may not know yet that there are keys.
@@ -51,7 +51,7 @@ class AccessWatch:
         )
 
 
-def with_control(sources: "Sources", vitals: "Vitals") -> "Vitals":
+def with_control(sources: "Sources", vitals: "NodeHealth") -> "NodeHealth":
     """`vitals` with the state of this node's replica of the control partition."""
     control, state = sources.parts.groups.get(CONTROL), ""
     if control is not None and control.serves:

@@ -3,11 +3,11 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from cluster.findings.cluster_view import Vitals
+    from cluster.findings.cluster_view import NodeHealth
     from cluster.monitor.sources import Sources
 
 
-def with_last_cut(sources: "Sources", vitals: "Vitals") -> "Vitals":
+def with_last_cut(sources: "Sources", vitals: "NodeHealth") -> "NodeHealth":
     at_ms, every_ms = sources.parts.backups.last_cut
     if not at_ms:
         return vitals

@@ -7,7 +7,7 @@ from math import ceil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cluster.backup.set_aside import set_aside_bytes
+from cluster.backup.quarantine import set_aside_bytes
 from cluster.findings.disks import SLOW_SYNC_S
 from cluster.gate.counts import BOUNDS_S
 from cluster.storage.files import free_bytes
@@ -17,7 +17,7 @@ from cluster.upkeep.space import space_of
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.findings.cluster_view import Vitals
+    from cluster.findings.cluster_view import NodeHealth
     from cluster.monitor.sources import Sources
 
 EVERY_S = 60.0
@@ -67,7 +67,7 @@ class DiskWatch:
             isinstance(each, LmdbStore) and each.lacked_boot_id for each in stores
         )
 
-    def look(self, now: float, vitals: "Vitals") -> "Vitals":
+    def look(self, now: float, vitals: "NodeHealth") -> "NodeHealth":
         """`vitals` with what is new about the disk."""
         self._was_stuck = self._was_stuck or self._sources.parts.turns.disk_is_stuck
         vitals = vitals._replace(

@@ -11,7 +11,7 @@ import logging
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.findings import TABLE, Finding, Severity, listed
-from cluster.monitor.member_log import MemberNews
+from cluster.monitor.member_log import MembershipLogger
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -41,7 +41,7 @@ _COPY_EVERY_S = 5.0
 _LOST_LATELY_S = 5.0
 
 
-class Look(NamedTuple):
+class ReplicaSample(NamedTuple):
     """What is worth knowing of one replica at one moment."""
 
     partition: int
@@ -62,10 +62,10 @@ class Look(NamedTuple):
     snapshot_size: int = 0
 
 
-def look_at(partition: Partition) -> Look:
+def look_at(partition: Partition) -> ReplicaSample:
     group = partition.group
     received, size = partition.transfer.received
-    return Look(
+    return ReplicaSample(
         partition.partition_id,
         0 if partition.broken else group.leader,
         group.term,
@@ -80,21 +80,21 @@ def look_at(partition: Partition) -> Look:
     )
 
 
-class _Said(NamedTuple):
+class _LoggedFinding(NamedTuple):
     """A finding that was logged."""
 
     finding: Finding
     seen_at: float
 
 
-class Chronicle:
+class EventLogger:
     """Call `tick` often."""
 
     def __init__(
         self,
         *,
         topology: Topology,
-        look: Callable[[], Sequence[Look]],
+        look: Callable[[], Sequence[ReplicaSample]],
         reports: Reports,
         connected: Callable[[NodeId], bool],
         find: Callable[[], list[Finding]],
@@ -109,7 +109,7 @@ class Chronicle:
         self._connected = connected
         self._find = find
         self._clock = clock
-        self._members = MemberNews(topology)
+        self._members = MembershipLogger(topology)
         self._founding = is_new and len(topology.members) > 1 and not topology.document.version
         self._next_look = clock.monotonic() + _LOOK_EVERY_S
         self._seen = {each.partition: each._replace(leader=0, term=0) for each in look()}
@@ -121,7 +121,7 @@ class Chronicle:
         self._copy_said_at = clock.monotonic()
         self._since: dict[tuple[str, tuple[int, ...]], float] = {}
         """When each present finding was first seen, by code and nodes."""
-        self._said: dict[tuple[str, tuple[int, ...]], _Said] = {}
+        self._said: dict[tuple[str, tuple[int, ...]], _LoggedFinding] = {}
 
     def tick(self) -> None:
         """Logs what is new."""
@@ -160,7 +160,7 @@ class Chronicle:
                 address = self._topology.client_addresses.get(node)
                 logger.info("node %d is connected: Flo %s, clients at %s", node, version, address)
 
-    def _tell_founding(self, looks: Sequence[Look], now: float) -> None:
+    def _tell_founding(self, looks: Sequence[ReplicaSample], now: float) -> None:
         """Says whom a new node waits for. One that the others refuse has been told why."""
         if all(each.takes_part for each in looks):
             self._founding = False
@@ -182,13 +182,13 @@ class Chronicle:
 
     # --- partitions ---
 
-    def _tell_partitions(self, looks: Sequence[Look]) -> None:
+    def _tell_partitions(self, looks: Sequence[ReplicaSample]) -> None:
         """Logs new leaders and levels."""
         led: dict[str, list[int]] = {}
         levels: dict[int, list[int]] = {}
         self._seen = {
             each.partition: self._seen.get(
-                each.partition, Look(each.partition, 0, 0, learning=True)
+                each.partition, ReplicaSample(each.partition, 0, 0, learning=True)
             )
             for each in looks
         }
@@ -210,7 +210,7 @@ class Chronicle:
         for level, numbers in levels.items():
             logger.info("%s: raised to level %d", _partitions(numbers), level)
 
-    def _how(self, now: Look, before: Look) -> str:
+    def _how(self, now: ReplicaSample, before: ReplicaSample) -> str:
         """A line about an election, with %s for the partitions."""
         own, new, old = self._topology.node_id, now.leader, before.leader
         if new != own:
@@ -233,7 +233,7 @@ class Chronicle:
         lost_s = self._reports.lost_s(node)
         return lost_s is not None and lost_s < _LOST_LATELY_S
 
-    def _tell_copies(self, looks: Sequence[Look], now: float) -> None:
+    def _tell_copies(self, looks: Sequence[ReplicaSample], now: float) -> None:
         """Logs the replicas that come and go, and how far the new ones are."""
         learning = [each for each in looks if each.learning]
         present, copied = {each.partition for each in looks}, {each.partition for each in learning}
@@ -271,9 +271,9 @@ class Chronicle:
         for key, finding in present.items():
             lasts_s = _LASTS_S["critical" if finding.code in _LASTING else finding.severity]
             if key in self._said:
-                self._said[key] = _Said(self._said[key].finding, now)
+                self._said[key] = _LoggedFinding(self._said[key].finding, now)
             elif now - self._since[key] >= lasts_s:
-                self._said[key] = _Said(finding, now)
+                self._said[key] = _LoggedFinding(finding, now)
                 level = logging.ERROR if finding.severity == "critical" else logging.WARNING
                 text = "%s: %s. To do: %s"
                 words = (finding.code, finding.sentence, finding.advice)

@@ -19,7 +19,7 @@ from flo.wire.routing import partition_of
 from flo.wire.run_terms import TAKE_MAX
 
 if TYPE_CHECKING:
-    from cluster.findings.cluster_view import Vitals
+    from cluster.findings.cluster_view import NodeHealth
     from cluster.monitor.sources import Sources
     from cluster.primitives.operation import Answer
     from cluster.state.store import ReadTransaction
@@ -60,7 +60,7 @@ class FunctionWatch:
         self._counted: Counter[Name] = Counter()
         """Those of this pass."""
 
-    def look(self, now: float, vitals: "Vitals") -> "Vitals":
+    def look(self, now: float, vitals: "NodeHealth") -> "NodeHealth":
         if not self._asked:
             self._go_on(now)
         unserved = [_words(name) for name, at in self._unserved.items() if now - at >= UNSERVED_S]

@@ -10,7 +10,7 @@ from cluster.control.progress import present_plan
 from cluster.findings.members import moves_in_words
 
 if TYPE_CHECKING:
-    from cluster.control.document import Document
+    from cluster.control.document import MembershipDocument
     from cluster.control.topology import Topology
 
 logger = logging.getLogger("flo.node")
@@ -25,7 +25,7 @@ _MOVES_MAX: Final = 4
 """Kinds of moves in one line."""
 
 
-class MemberNews:
+class MembershipLogger:
     """Call `tell_plan` about once a second."""
 
     def __init__(self, topology: Topology) -> None:
@@ -60,7 +60,7 @@ class MemberNews:
                 logger.info("%s", line)
 
 
-def _tell_changes(before: Document, after: Document) -> None:
+def _tell_changes(before: MembershipDocument, after: MembershipDocument) -> None:
     for node, record in after.nodes.items():
         former = before.nodes.get(node)
         if former is None:

@@ -10,18 +10,18 @@ from cluster.monitor import readings, usage
 from cluster.monitor.access import AccessWatch, with_control
 from cluster.monitor.backups import with_last_cut
 from cluster.monitor.disk import DiskWatch
-from cluster.monitor.distance import DistanceWatch
 from cluster.monitor.function_metrics import FunctionEnds
 from cluster.monitor.functions import FunctionWatch
-from cluster.monitor.hold_ups import HoldUpWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
 from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch, RestartWatch
-from cluster.monitor.survey import Survey, Surveyor
+from cluster.monitor.round_trips import RoundTripWatch
+from cluster.monitor.slow_commands import SlowCommandWatch
+from cluster.monitor.survey import SizeScanner, SizeSurvey
 from cluster.monitor.work import WorkWatch
 
 if TYPE_CHECKING:
-    from cluster.findings.cluster_view import Vitals
+    from cluster.findings.cluster_view import NodeHealth
     from cluster.monitor.sources import Sources
 
 TEXT: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -63,7 +63,7 @@ class Monitor:
         self._rests_until = 0.0
         self._delays = Histogram()
         self._disk = DiskWatch(sources)
-        self._distance = DistanceWatch(sources.parts.timing)
+        self._distance = RoundTripWatch(sources.parts.timing)
         self._functions = FunctionWatch(sources)
         self._work = WorkWatch(sources)
         self._ends = FunctionEnds()
@@ -73,9 +73,9 @@ class Monitor:
         self._restarts = RestartWatch(sources.parts.partitions)
         self._plan = PlanWatch(sources)
         self._busy = BusyWatch(sources)
-        self._hold_ups = HoldUpWatch(sources.in_flight)
+        self._hold_ups = SlowCommandWatch(sources.in_flight)
         self._rates = Rates()
-        self._surveyor = Surveyor(sources.parts.partitions, self._is_closed)
+        self._surveyor = SizeScanner(sources.parts.partitions, self._is_closed)
         self._scrapes: dict[tuple[str, frozenset[bytes] | None], asyncio.Task[bytes]] = {}
         """Those under way, by content type and namespaces."""
         self._issues: list[str] = []
@@ -85,7 +85,7 @@ class Monitor:
         self._told_version = 0
         self._parts.describe.refreshed = self._refreshed
 
-    def _refreshed(self, vitals: "Vitals") -> "Vitals":
+    def _refreshed(self, vitals: "NodeHealth") -> "NodeHealth":
         partitions = self._parts.partitions
         frozen = [each for each in sorted(self._led()) if partitions[each].replica.refuses_writes]
         vitals = vitals._replace(frozen=tuple(frozen))
@@ -272,7 +272,7 @@ class Monitor:
         survey, found = await self._read(only)
         return await asyncio.to_thread(_families, found, survey, self._led())
 
-    async def _read(self, only: frozenset[bytes] | None) -> tuple[Survey, Readings]:
+    async def _read(self, only: frozenset[bytes] | None) -> tuple[SizeSurvey, Readings]:
         survey = await self._surveyor.recent()
         if only is not None:
             survey = survey.within(only)
@@ -300,7 +300,7 @@ class Monitor:
         return self._sources.gateway.is_stopping
 
 
-def _written(found: Readings, survey: Survey, led: set[int], content_type: str) -> bytes:
+def _written(found: Readings, survey: SizeSurvey, led: set[int], content_type: str) -> bytes:
     # Late, and in a thread: the library takes memory, and a while to load.
     from cluster.monitor.exposition import written
 
@@ -308,7 +308,7 @@ def _written(found: Readings, survey: Survey, led: set[int], content_type: str) 
     return written(found.series, as_openmetrics=content_type == OPENMETRICS)
 
 
-def _families(found: Readings, survey: Survey, led: set[int]) -> object:
+def _families(found: Readings, survey: SizeSurvey, led: set[int]) -> object:
     from cluster.monitor.exposition import families
 
     readings.read_survey(survey, led, found)

@@ -12,7 +12,7 @@ from cluster.gate.counts import BOUNDS_S
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from cluster.gate.counts import Counts
+    from cluster.gate.counts import RequestStats
 
 _SAMPLES_MAX = 720
 """An hour, with one every five seconds."""
@@ -29,7 +29,7 @@ class Sample(TypedDict):
     p99_ms: float | None
 
 
-def traffic_of(counts: "Counts", running_s: float) -> tuple[int, ...]:
+def traffic_of(counts: "RequestStats", running_s: float) -> tuple[int, ...]:
     """Without pings and questions about the cluster: watching it shall not look like load."""
     counters = [0] * _COUNTERS
     for tally in counts.tallies.values():

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cluster.gate.counts import Histogram
     from cluster.monitor.function_metrics import FunctionEnds, FunctionRuns
     from cluster.monitor.sources import Sources
-    from cluster.monitor.survey import Survey
+    from cluster.monitor.survey import SizeSurvey
 
 _QUEUE_STATES = ("ready", "delayed", "leased", "dead")
 _RUN_STATES = [each.name.lower() for each in RunState]
@@ -148,7 +148,7 @@ def _read_memory(sources: "Sources", into: Readings) -> None:
     into.add("flo_memory_refused_total", (), memory.refused)
 
 
-def read_survey(survey: "Survey", led: set[int], into: Readings) -> None:
+def read_survey(survey: "SizeSurvey", led: set[int], into: Readings) -> None:
     """Leaves out partitions that are no longer `led`: their new leader tells of them. It needs
     nothing of the node, so any thread may call it."""
     for _, names, counts, number in survey.queues.entries:

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from cluster.primitives.group import letters
+from cluster.primitives.group import dead_letters
 from cluster.primitives.objects import name_of_id, object_key
 from cluster.primitives.runs.functions import function_key
 from cluster.primitives.stream.reads import find_stream
@@ -52,7 +52,7 @@ def dead_letters_of(
     if stream is None:
         return 0
     counted = 0
-    for _ in letters.remaining(txn, stream, group):
+    for _ in dead_letters.remaining(txn, stream, group):
         counted += 1
         if counted > _COUNTED_MAX:
             return group.letters

@@ -4,7 +4,12 @@ from math import ceil, inf
 from typing import TYPE_CHECKING, cast
 
 from cluster.control.topology import CONTROL
-from cluster.findings.cluster_view import Busy, Restarting, Stalled, Vitals
+from cluster.findings.cluster_view import (
+    BusyPartition,
+    NodeHealth,
+    RepeatedSnapshots,
+    StalledSnapshot,
+)
 from cluster.monitor.labels import text_of
 from cluster.upkeep.compaction import INSTALLING
 from cluster.upkeep.reports import COLUMNS
@@ -30,7 +35,7 @@ _CAUGHT_UP = (-1,)
 _COMMIT = COLUMNS.index("commit_index")
 
 
-class _Chase:
+class _LagTracker:
     """One replica follows the commits. Under load it is never level with the newest one, so it
     counts as level at a moment once it has applied what was committed then."""
 
@@ -48,12 +53,12 @@ class LevelWatch:
 
     def __init__(self, sources: "Sources") -> None:
         self._sources = sources
-        self._chases: dict[int, _Chase] = {}
+        self._chases: dict[int, _LagTracker] = {}
 
     def look(self, now: float) -> None:
         reports, told = self._sources.reports, self._commits_elsewhere()
         partitions = self._sources.parts.partitions
-        self._chases = {number: self._chases.get(number) or _Chase() for number in partitions}
+        self._chases = {number: self._chases.get(number) or _LagTracker() for number in partitions}
         for number, partition in partitions.items():
             chase, group = self._chases[number], partition.group
             if not self.has_leader(partition):
@@ -118,9 +123,9 @@ class CopyWatch:
         self._furthest: dict[tuple[int, int], tuple[int, float]] = {}
         """By partition and follower: the most bytes that it has had, and since when."""
 
-    def look(self, now: float) -> tuple[Stalled, ...]:
+    def look(self, now: float) -> tuple[StalledSnapshot, ...]:
         before, self._furthest = self._furthest, {}
-        found: list[Stalled] = []
+        found: list[StalledSnapshot] = []
         for number, partition in self._partitions.items():
             if partition.broken or not partition.group.is_leader:
                 continue
@@ -131,7 +136,7 @@ class CopyWatch:
                     most, since = sent, now
                 self._furthest[number, node] = (most, since)
                 if now - since > STALLED_S:
-                    found.append(Stalled(number, node, most, size))
+                    found.append(StalledSnapshot(number, node, most, size))
         return tuple(found)
 
 
@@ -144,7 +149,7 @@ class RestartWatch:
         """By partition and follower: all starts, those of the present series, and when it last
         needed a snapshot."""
 
-    def look(self, now: float) -> tuple[Restarting, ...]:
+    def look(self, now: float) -> tuple[RepeatedSnapshots, ...]:
         before, self._seen = self._seen, {}
         for number, partition in self._partitions.items():
             for node, starts in partition.transfer.starts.items():
@@ -156,7 +161,7 @@ class RestartWatch:
                 self._seen[number, node] = (starts, series + max(0, starts - known), needed_at)
         return tuple(
             [
-                Restarting(number, node, series)
+                RepeatedSnapshots(number, node, series)
                 for (number, node), (_, series, _) in self._seen.items()
                 if series >= _STARTS
             ]
@@ -186,7 +191,7 @@ class PlanWatch:
                 found.append(number)
         return found
 
-    def look(self, now: float, vitals: Vitals) -> Vitals:
+    def look(self, now: float, vitals: NodeHealth) -> NodeHealth:
         parts = self._sources.parts
         wanted = self.lacking() if parts.describe.plan().moving else []
         if parts.members.learns_control:
@@ -218,15 +223,15 @@ class BusyWatch:
         self._looked_at = sources.clock.monotonic()
         self._before: dict[int, tuple[int, int, int]] = {}
         """By partition: refused and completed requests, and intervals in a row with refusals."""
-        self._found: tuple[Busy, ...] = ()
+        self._found: tuple[BusyPartition, ...] = ()
 
-    def look(self, now: float) -> tuple[Busy, ...]:
+    def look(self, now: float) -> tuple[BusyPartition, ...]:
         """Those that refuse most."""
         seconds = now - self._looked_at
         if seconds < BUSY_EVERY_S:
             return self._found
         self._looked_at = now
-        found: list[Busy] = []
+        found: list[BusyPartition] = []
         self._before = {at: each for at, each in self._before.items() if at in self._partitions}
         for number, partition in self._partitions.items():
             load = partition.load
@@ -239,7 +244,9 @@ class BusyWatch:
             names = ", ".join([text_of(name) for name in load.take_busiest(_NAMES_MAX)])
             if looks >= _BUSY_LOOKS:
                 pace = max(0, round((done_now - done) / seconds))
-                found.append(Busy(number, pace, ceil((load.refused - refused) / seconds), names))
+                found.append(
+                    BusyPartition(number, pace, ceil((load.refused - refused) / seconds), names)
+                )
         found.sort(key=lambda each: -each.refused_per_s)
         self._found = tuple(sorted(found[:_BUSY_MAX]))
         return self._found

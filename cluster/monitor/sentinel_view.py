@@ -3,16 +3,16 @@
 from typing import TYPE_CHECKING
 
 from cluster.control.topology import CONTROL
-from cluster.doors.resp.masters import NodeState, View
+from cluster.protocols.resp.masters import NodeState, View
 
 if TYPE_CHECKING:
-    from cluster.assembly.core import Assembly
+    from cluster.assembly.core import NodeAssembly
     from cluster.control.topology import Topology
     from cluster.membership.peer_handler import NodePeerHandler
 
 
 def view_of(
-    topology: "Topology", handler: "NodePeerHandler", parts: "Assembly", partition: int
+    topology: "Topology", handler: "NodePeerHandler", parts: "NodeAssembly", partition: int
 ) -> View:
     """A killed node is down once its link has closed, and a paused one once it is silent."""
     nodes: dict[int, NodeState] = {}

@@ -3,14 +3,14 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from cluster.assembly.core import Assembly
+    from cluster.assembly.core import NodeAssembly
     from cluster.config.certificates import Certificates
     from cluster.config.node import NodeConfig
-    from cluster.control.devices import Data
+    from cluster.control.devices import NodeStorage
     from cluster.control.topology import Topology
-    from cluster.doors.gateway import Gateway
-    from cluster.doors.resp.in_flight import InFlight
     from cluster.peers.network import PeerNetwork
+    from cluster.protocols.gateway import Gateway
+    from cluster.protocols.resp.in_flight import InFlight
     from cluster.upkeep.reports import Reports
     from cluster.util.clock import Clock
 
@@ -23,8 +23,8 @@ class Sources:
         config: "NodeConfig",
         *,
         topology: "Topology",
-        data: "Data",
-        parts: "Assembly",
+        data: "NodeStorage",
+        parts: "NodeAssembly",
         gateway: "Gateway",
         in_flight: "InFlight",
         network: "PeerNetwork",

@@ -43,7 +43,7 @@ Entry: TypeAlias = tuple[int, tuple[bytes, ...], tuple[int, ...], int]
 """size, names, counts, partition"""
 
 
-class Largest:
+class LargestObjects:
     """The `SHOWN_MAX` largest of what is added."""
 
     def __init__(self) -> None:
@@ -66,22 +66,22 @@ class Largest:
             self.omitted += 1
 
 
-class Survey:
+class SizeSurvey:
     """What one pass has found."""
 
     def __init__(self, functions: FunctionRuns) -> None:
         self.functions = functions
-        self.queues = Largest()
+        self.queues = LargestObjects()
         """Ready, delayed, leased and dead messages; bytes, or -1 if unknown; both limits."""
-        self.groups = Largest()
+        self.groups = LargestObjects()
         """Lag, pending records and dead letters."""
         self.runs: dict[int, list[int]] = {}
         """By partition and `RunState`."""
         self.worked_s = 0.0
 
-    def within(self, namespaces: frozenset[bytes]) -> "Survey":
+    def within(self, namespaces: frozenset[bytes]) -> "SizeSurvey":
         """Without the queues, groups and functions of other namespaces."""
-        part = Survey(FunctionRuns({}))
+        part = SizeSurvey(FunctionRuns({}))
         part.functions.shown = [each for each in self.functions.shown if each[1][0] in namespaces]
         part.functions.partitions = self.functions.partitions
         part.functions.omitted = self.functions.omitted
@@ -132,7 +132,7 @@ class Survey:
         return has_more
 
 
-class Surveyor:
+class SizeScanner:
     """Runs one survey at a time, and only when somebody asks."""
 
     def __init__(
@@ -140,11 +140,11 @@ class Surveyor:
     ) -> None:
         self._partitions = partitions
         self._is_stopping = is_stopping
-        self._last = Survey(FunctionRuns({}))
+        self._last = SizeSurvey(FunctionRuns({}))
         self._good_until = 0.0
         self._task: asyncio.Task[None] | None = None
 
-    async def recent(self) -> Survey:
+    async def recent(self) -> SizeSurvey:
         """The newest complete survey, after a new one if that is due and does not take long."""
         if (self._task is None or self._task.done()) and monotonic() >= self._good_until:
             self._task = asyncio.create_task(self._run(), name="flo survey")
@@ -153,7 +153,7 @@ class Surveyor:
         return self._last
 
     async def _run(self) -> None:
-        survey, paused_at = Survey(FunctionRuns(self._last.functions.seen)), 0.0
+        survey, paused_at = SizeSurvey(FunctionRuns(self._last.functions.seen)), 0.0
         for number in list(self._partitions):
             for kind in (QUEUE_KIND, GROUP_KIND, FUNCTION_KIND):
                 after = self._portion(survey, number, kind, b"")
@@ -168,7 +168,7 @@ class Surveyor:
             has_more = survey.rank()
         self._last, self._good_until = survey, monotonic() + _REST * survey.worked_s
 
-    def _portion(self, survey: Survey, number: int, kind: bytes, after: bytes) -> bytes:
+    def _portion(self, survey: SizeSurvey, number: int, kind: bytes, after: bytes) -> bytes:
         partition = self._partitions.get(number)
         if partition is None or self._is_stopping() or not partition.group.is_ready:
             return b""

@@ -9,16 +9,16 @@ from time import monotonic, thread_time
 from typing import TYPE_CHECKING, Final
 
 from cluster.findings.applications import FAILING, FAILING_HOURS, UNSERVED_RUNS
-from cluster.monitor.offers import Offers, lack
 from cluster.monitor.work_scan import KINDS, WorkScan
+from cluster.monitor.worker_capabilities import WorkerCapabilities, lack
 from cluster.primitives.runs.record import FAILED, TIMED_OUT
 from cluster.services.relay import Relay
 
 if TYPE_CHECKING:
-    from cluster.findings.cluster_view import Affected
+    from cluster.findings.cluster_view import AffectedObject
     from cluster.monitor.records import Name
     from cluster.monitor.sources import Sources
-    from cluster.monitor.work_scan import Need, Since
+    from cluster.monitor.work_scan import Since, UnservedQueue
 
 PASS_EVERY_S = 5.0
 SLICE_S = 0.001
@@ -28,7 +28,7 @@ _SHARE: Final = 100
 
 class WorkWatch:
     def __init__(self, sources: "Sources") -> None:
-        self.affected: tuple[Affected, ...] = ()
+        self.affected: tuple[AffectedObject, ...] = ()
         """As of the last complete pass."""
         self._partitions = sources.parts.partitions
         self._clock = sources.clock
@@ -46,7 +46,7 @@ class WorkWatch:
         """The applied index of that partition when its turn began."""
         self._quiet: dict[int, int] = {}
         """By partition: an applied index at which it had nothing to report."""
-        self._offers: Offers | None = None
+        self._offers: WorkerCapabilities | None = None
         self._since: Since = {}
         self._failures: dict[Name, tuple[int, float]] = {}
         """The number of failed runs and the time of the latest failure, as of the last pass."""
@@ -116,7 +116,7 @@ class WorkWatch:
     def _compare_with_workers(self, scan: WorkScan) -> bool:
         offers = self._offers
         if offers is None:
-            offers = Offers(self._relay, next(iter(scan.needs)))
+            offers = WorkerCapabilities(self._relay, next(iter(scan.needs)))
             self._offers = offers
         functions = scan.needs[offers.namespace]
         if offers.has_failed or not functions:
@@ -130,7 +130,9 @@ class WorkWatch:
         return not offers.is_waiting
 
 
-def _judge_needs(scan: WorkScan, offers: Offers, function: bytes, needs: "list[Need]") -> None:
+def _judge_needs(
+    scan: WorkScan, offers: WorkerCapabilities, function: bytes, needs: "list[UnservedQueue]"
+) -> None:
     offered = offers.of(function)
     if not offered and (offers.namespace, function) in scan.running:
         return  # Its worker has not registered.

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 from urllib.parse import unquote_to_bytes
 
 from cluster.findings.applications import DEAD_MESSAGES, DEAD_RECORDS, STOPPED_PROJECTION
-from cluster.findings.cluster_view import Affected
+from cluster.findings.cluster_view import AffectedObject
 from cluster.findings.functions import UNSERVED_S
 from cluster.monitor.labels import text_of
 from cluster.monitor.records import (
@@ -45,7 +45,7 @@ Since: TypeAlias = dict[tuple[int, bytes], float]
 worker."""
 
 
-class Need(NamedTuple):
+class UnservedQueue(NamedTuple):
     """A line from which no run has been taken for `UNSERVED_S`."""
 
     version: int
@@ -53,7 +53,7 @@ class Need(NamedTuple):
     runs: int
 
 
-class Worst:
+class WorstCases:
     """The `REPORTED_MAX` cases of each finding with the highest amounts."""
 
     def __init__(self) -> None:
@@ -68,12 +68,12 @@ class Worst:
         else:
             heappushpop(heap, (amount, names, detail))
 
-    def affected(self) -> tuple[Affected, ...]:
-        found: list[Affected] = []
+    def affected(self) -> tuple[AffectedObject, ...]:
+        found: list[AffectedObject] = []
         for code, heap in self._heaps.items():
             for amount, names, detail in heap:
                 namespace, name, group = text_of(names[0]), text_of(names[1]), text_of(names[2])
-                found.append(Affected(code, namespace, name, group, amount, detail))
+                found.append(AffectedObject(code, namespace, name, group, amount, detail))
         return tuple(found)
 
 
@@ -85,9 +85,9 @@ class WorkScan:
         self._wall_ms = wall_ms
         self._before = before
         self.since: Since = {}
-        self.worst = Worst()
+        self.worst = WorstCases()
         self.failed: dict[Name, int] = {}
-        self.needs: dict[bytes, dict[bytes, list[Need]]] = {}
+        self.needs: dict[bytes, dict[bytes, list[UnservedQueue]]] = {}
         """By namespace and function."""
         self.running: set[Name] = set()
         """Functions of which a worker holds a run."""
@@ -141,7 +141,7 @@ class WorkScan:
                 continue
             if not is_pushed(function.about):
                 needs = self.needs.setdefault(name[0], {}).setdefault(name[1], [])
-                needs.append(Need(version_of(line), demand[0], runs))
+                needs.append(UnservedQueue(version_of(line), demand[0], runs))
 
     def _read_group(self, number: int, txn: "ReadTransaction", full: bytes, body: bytes) -> None:
         group = decode_group(body)

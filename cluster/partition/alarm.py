@@ -10,15 +10,15 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.partition.partition import Partition
-    from cluster.partition.turn import Turns
+    from cluster.partition.turn import SyncSendLoop
 
 CallLater: TypeAlias = "Callable[[float, Callable[[], None]], object]"
 
 
-class Alarm:
+class WakeupTimer:
     """Watches one partition from its creation on."""
 
-    def __init__(self, partition: Partition, turns: Turns, call_later: CallLater) -> None:
+    def __init__(self, partition: Partition, turns: SyncSendLoop, call_later: CallLater) -> None:
         self._partition = partition
         self._turns = turns
         self._call_later = call_later

@@ -3,7 +3,7 @@
 import logging
 from typing import TYPE_CHECKING, Final
 
-from cluster.partition.slices import Slices
+from cluster.partition.slices import TimeSlicer
 from cluster.state.errors import MapFull, StoreFull
 from flo.wire.status import Reason
 
@@ -31,7 +31,7 @@ _MAP_FULL: Final = (
 )
 
 
-class Applying:
+class EntryApplier:
     """Applies the entries of one partition. While the disk is full, it applies nothing and loses
     nothing.
 
@@ -65,7 +65,7 @@ class Applying:
         self._replica = replica
         self._clock = clock
         self._bytes_max = limits.apply_bytes_per_turn
-        self._slices = Slices(clock, _FIRST_SLICES)
+        self._slices = TimeSlicer(clock, _FIRST_SLICES)
         replica.rests.rest = self._rest
         self._entries: list[Entry] = []
         self._results: list[list[Result]] = []

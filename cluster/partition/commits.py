@@ -39,7 +39,7 @@ _NOT_RUN = (
 """Results which mean that the commit did not run: the transaction stays open."""
 
 
-class Collecting:
+class OperationCollector:
     """Waits for the operations of a transaction, and proposes them as one command. Implements
     `CallWaiter`."""
 
@@ -73,7 +73,7 @@ class Collecting:
         command: Command = (TXN_COMMIT, *self._triple, self._txn_id, operations)
         if level >= RUNS or self._posts:
             command = (COMMIT, *command[1:], (), self._posts)
-        waiter = _Committing(self._transactions, self._txn_id, self._waiter)
+        waiter = _CommitWaiter(self._transactions, self._txn_id, self._waiter)
         self._submit(command, bytes_of(command), waiter)
 
     def on_not_leader(self, leader: NodeId) -> None:
@@ -83,7 +83,7 @@ class Collecting:
         self._waiter.on_unknown()
 
 
-class _Committing:
+class _CommitWaiter:
     """Waits for the outcome of a commit. Implements `Waiter`."""
 
     __slots__ = ("_transactions", "_txn_id", "_waiter")

@@ -11,10 +11,10 @@ if TYPE_CHECKING:
     from cluster.primitives.kv.notifier import Batch
     from cluster.raft.types import NodeId
     from cluster.state.commands import Command, Result
-    from cluster.storage.snapshots import Incoming
+    from cluster.storage.snapshots import IncomingSnapshot
 
 
-def ignore_snapshot(_partition: int, _incoming: Incoming) -> None:
+def ignore_snapshot(_partition: int, _incoming: IncomingSnapshot) -> None:
     """Drops a received snapshot."""
 
 

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate.refusals import MEMORY_FULL, READ_TOO_LARGE
 from cluster.partition import slices
-from cluster.partition.slices import Slices
+from cluster.partition.slices import TimeSlicer
 from cluster.primitives.redis.running import NOT_YET, is_joined
 from cluster.primitives.view import bytes_in
-from cluster.state.rests import Meter, Rests
+from cluster.state.yield_points import MemoryMeter, YieldPoints
 from cluster.util import memory_budget
 from flo.wire.messages.redis import REDIS_READ
 
@@ -46,7 +46,7 @@ class FirstTry:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.until: float | None = None
-        self.rests = Rests(self._check)
+        self.rests = YieldPoints(self._check)
 
     def _check(self) -> None:
         now = self._clock.monotonic()
@@ -77,7 +77,7 @@ class LongRead:
         """Whether expiry is judged by the applied time."""
         self.result: Result | None = None
         """None if the read needs an entry with the current time."""
-        self.meter = Meter()
+        self.meter = MemoryMeter()
         self.wanted = 0
         self.reply_bytes = 0
         """What an earlier try has shown that it needs, to run and for its reply."""
@@ -94,13 +94,13 @@ class LongReads:
     """`run` runs a read, and sets its result."""
 
     def __init__(
-        self, clock: Clock, run: Callable[[LongRead, Rests], None], memory: MemoryBudget
+        self, clock: Clock, run: Callable[[LongRead, YieldPoints], None], memory: MemoryBudget
     ) -> None:
         self._clock = clock
         self._run = run
         self._memory = memory
         self._queued: deque[LongRead] = deque()
-        self._running: deque[tuple[LongRead, Slices]] = deque()
+        self._running: deque[tuple[LongRead, TimeSlicer]] = deque()
         self._waiting: list[LongRead] = []
         """For memory. They ask again with every turn, and each tick brings one."""
         self._retry_at = 0
@@ -123,9 +123,9 @@ class LongReads:
         running = self._running
         begun = self._take_next() if may_begin and len(running) < _RUNNING_MAX else None
         if begun is not None:
-            begun.meter.nbytes, work = 0, Slices(self._clock)
+            begun.meter.nbytes, work = 0, TimeSlicer(self._clock)
             running.appendleft((begun, work))
-            is_done = work.start(partial(self._run, begun, Rests(work.rest, begun.meter)))
+            is_done = work.start(partial(self._run, begun, YieldPoints(work.rest, begun.meter)))
         elif self._has_overdue():
             self._memory.refused += 1
             return self._end(self._waiting.pop(0), MEMORY_FULL)
@@ -176,7 +176,7 @@ class LongReads:
                 return read
         return self._queued.popleft() if self._queued else None
 
-    def _continue(self, read: LongRead, work: Slices) -> LongRead | None:
+    def _continue(self, read: LongRead, work: TimeSlicer) -> LongRead | None:
         memory, nbytes = self._memory, max(read.wanted, read.meter.nbytes)
         if nbytes > memory_budget.SMALL_WORK_BYTES and is_shared(read.code, read.args):
             work.drop()

@@ -12,26 +12,26 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from cluster.gate.refusals import CLIENT_LEFT
 from cluster.partition import defaults as partition_defaults
-from cluster.partition.applying import Applying
-from cluster.partition.breaking import BROKEN, tell_of
-from cluster.partition.commits import Collecting
+from cluster.partition.applying import EntryApplier
+from cluster.partition.commits import OperationCollector
 from cluster.partition.expansions import expand_all
-from cluster.partition.proposing import Proposing
+from cluster.partition.fatal_errors import BROKEN, tell_of
+from cluster.partition.level_check import LevelRefusal
+from cluster.partition.proposing import Proposer
 from cluster.partition.reads import TRANSACT, CallWaiter, PartitionReads, Waiter
-from cluster.partition.rounds import Rounds
+from cluster.partition.script_rounds import ScriptRounds
 from cluster.partition.snapshot_transfer import SnapshotTransfer, TransferConfig
 from cluster.partition.space_admission import SpaceAdmission
-from cluster.partition.stamps import Stamps
-from cluster.partition.too_new import TooNew
+from cluster.partition.timestamps import LeaderTimestamps
 from cluster.partition.transactions import TXN_COMMIT_ASKED, Budget, Transactions
-from cluster.partition.waiting import Waiting
+from cluster.partition.waiting import BlockedCalls
 from cluster.partition.waiting_commands import WaitingCommands
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
 from cluster.raft.types import NodeId
 from cluster.state.errors import CorruptState
 from cluster.state.store import verified_reads
-from cluster.util.byte_budget import Room
+from cluster.util.byte_budget import ByteBudget
 from cluster.util.memory_budget import MemoryBudget
 from flo.wire.status import Reason
 
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from cluster.state.commands import Command
     from cluster.state.store import ReadTransaction
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.snapshots import Incoming, Snapshots
+    from cluster.storage.snapshots import IncomingSnapshot, Snapshots
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.partition")
@@ -71,7 +71,7 @@ class Partition:
     log_too_long = False
     """Set by `LogGuard`: the write-ahead log has no space, or exceeds its limit."""
     is_held = False
-    """Set for a moment by a cut (`cluster/backup/holds.py`): commands stay queued."""
+    """Set for a moment by a cut (`cluster/backup/write_barriers.py`): commands stay queued."""
     is_asleep = False
     """True while only a message, a call or news of the pulses can give this replica work."""
     commands_applied = 0
@@ -95,7 +95,7 @@ class Partition:
         limits: "Limits",
         has_room: Callable[[NodeId], bool] = lambda _peer: True,
         transfer_config: TransferConfig | None = None,
-        room: Room | None = None,
+        room: ByteBudget | None = None,
         transaction_budget: Budget | None = None,
         memory: MemoryBudget | None = None,
     ) -> None:
@@ -104,7 +104,9 @@ class Partition:
         self.group = group
         self.replica = replica
         self.snapshots = snapshots
-        self.on_snapshot: Callable[[int, Incoming], None] = partition_defaults.ignore_snapshot
+        self.on_snapshot: Callable[[int, IncomingSnapshot], None] = (
+            partition_defaults.ignore_snapshot
+        )
         """Called with (partition, snapshot) when a snapshot from the leader is complete."""
         self.transfer = SnapshotTransfer(
             group,
@@ -123,9 +125,9 @@ class Partition:
         """Called with the keyspace events of applied entries, and the number of dropped ones."""
         self._clock = clock
         self._limits = limits
-        self.stamps = Stamps(clock)
+        self.stamps = LeaderTimestamps(clock)
         memory = memory or MemoryBudget(limits.answers_bytes_max)
-        self.applying = Applying(
+        self.applying = EntryApplier(
             partition_id,
             group=group,
             log=log,
@@ -134,10 +136,10 @@ class Partition:
             limits=limits,
             large_entries=memory.large_entries,
         )
-        self._commands = WaitingCommands(limits, clock, room or Room(limits.calls_bytes_max))
+        self._commands = WaitingCommands(limits, clock, room or ByteBudget(limits.calls_bytes_max))
         self.withdraw = self._commands.withdraw
         self.load = self._commands.load
-        self.waiting = Waiting(limits.partition_waiting_max)
+        self.waiting = BlockedCalls(limits.partition_waiting_max)
         """Blocked calls: they found nothing and wait for data."""
         self.transactions = Transactions(partition_id, clock, transaction_budget or Budget())
         self._reads = PartitionReads(
@@ -150,9 +152,9 @@ class Partition:
             limits=limits,
             memory=memory,
         )
-        self._rounds = Rounds(self._commands, group, replica, clock, memory)
+        self._rounds = ScriptRounds(self._commands, group, replica, clock, memory)
         self.space = self._rounds.space = SpaceAdmission(group, replica, self._commands, self.read)
-        self._proposing = Proposing(self._rounds, self._reads, self.stamps, self.applying, replica)
+        self._proposing = Proposer(self._rounds, self._reads, self.stamps, self.applying, replica)
 
     # --- requests ---
 
@@ -167,7 +169,7 @@ class Partition:
         elif self.applying.disk_full or self.log_too_long:
             waiter.on_result(self.applying.refusal if self.disk_full else (Reason.SHARD_BUSY,))
         elif command[0] in SINCE and self.refuse_new(self, command):
-            TooNew(partial(self.refuse_new, self, command), waiter).confirm(self.read)
+            LevelRefusal(partial(self.refuse_new, self, command), waiter).confirm(self.read)
         elif self.space.budget.full or size > self.space.budget.left or self.space.has_limits:
             self.space.submit(command, size, waiter)
         elif self._commands.add(command, size, waiter):
@@ -197,7 +199,7 @@ class Partition:
     ) -> None:
         """Runs a call of a transaction that is open here; see `cluster.partition.transactions`."""
         if code == TXN_COMMIT_ASKED:
-            waiter = Collecting(self.transactions, args, triple, self.submit, waiter)
+            waiter = OperationCollector(self.transactions, args, triple, self.submit, waiter)
         args = (code, *triple[:2], *args)
         # Until a turn notices a change of leadership, the open transactions belong to an old term.
         may_answer = not self.broken and self._led_term == self.group.leads_term

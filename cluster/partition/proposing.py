@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from cluster.levels import LARGE_REDIS
 from cluster.partition.reads import DAMAGED_ROW
-from cluster.partition.screening import Screening
-from cluster.partition.staging import Staging
+from cluster.partition.screening import DamagedRowFilter
+from cluster.partition.staging import StagedBatch
 from cluster.partition.waiting_commands import tell_refused
 from cluster.raft.types import LogFullError, NotLeaderError
 from cluster.state.commands import encode_entry
@@ -16,11 +16,11 @@ from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from cluster.partition.applying import Applying
+    from cluster.partition.applying import EntryApplier
     from cluster.partition.reads import PartitionReads
     from cluster.partition.replica import Replica
-    from cluster.partition.rounds import Rounds
-    from cluster.partition.stamps import Stamps
+    from cluster.partition.script_rounds import ScriptRounds
+    from cluster.partition.timestamps import LeaderTimestamps
     from cluster.partition.waiting_commands import Batch
 
 logger = logging.getLogger("flo.partition")
@@ -29,13 +29,13 @@ WHOLE_BYTES_MAX = LARGE_BYTES
 """A longer payload is staged."""
 
 
-class Proposing:
+class Proposer:
     def __init__(
         self,
-        rounds: Rounds,
+        rounds: ScriptRounds,
         reads: PartitionReads,
-        stamps: Stamps,
-        applying: Applying,
+        stamps: LeaderTimestamps,
+        applying: EntryApplier,
         replica: Replica,
     ) -> None:
         self.time_due = False
@@ -102,7 +102,7 @@ class Proposing:
                 return False
             payload = encode_entry(stamp_ms, batch.commands)
             if len(payload) > WHOLE_BYTES_MAX and self._replica.level >= LARGE_REDIS:
-                commands.staging = Staging(self._group, batch, payload, stamp_ms)
+                commands.staging = StagedBatch(self._group, batch, payload, stamp_ms)
                 return False
             position = self._group.propose(payload)
         except (NotLeaderError, LogFullError) as error:
@@ -123,14 +123,14 @@ class Proposing:
         return True
 
     def _screen(self, batch: Batch, stamp_ms: int) -> bool:
-        if Screening(self._replica, self._group.config.group_id, stamp_ms).screen(batch):
+        if DamagedRowFilter(self._replica, self._group.config.group_id, stamp_ms).screen(batch):
             return True
         self._commands.refused(batch)
         for waiter in self._reads.take_needing_entry():
             waiter.on_result(DAMAGED_ROW)
         return False
 
-    def _stage(self, staging: Staging) -> bool:
+    def _stage(self, staging: StagedBatch) -> bool:
         """True once all of it is in the log. Other commands wait meanwhile, as a round must not be
         overtaken."""
         commands, batch = self._commands, staging.batch

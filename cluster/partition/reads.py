@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.gate.refusals import MEMORY_FULL
 from cluster.partition.long_reads import FirstTry, IsLongError, LongRead, LongReads, is_shared
-from cluster.partition.pace import Pace
+from cluster.partition.queue_limit import AdaptiveQueueLimit
 from cluster.partition.transactions import MOVING
 from cluster.primitives.redis.running import NOT_YET
 from cluster.primitives.table import READS
@@ -28,11 +28,11 @@ from flo.wire.status import Reason
 if TYPE_CHECKING:
     from cluster.config.node import Limits
     from cluster.partition.replica import Replica
-    from cluster.partition.stamps import Stamps
+    from cluster.partition.timestamps import LeaderTimestamps
     from cluster.partition.transactions import Transactions
     from cluster.raft.group import RaftGroup
-    from cluster.state.rests import Rests
     from cluster.state.store import ReadTransaction
+    from cluster.state.yield_points import YieldPoints
     from cluster.util.clock import Clock
     from cluster.util.memory_budget import MemoryBudget
 
@@ -108,7 +108,7 @@ class _Read:
         return self.call is not None and self.call.finished
 
 
-class _Confirmed:
+class _ConfirmedReads:
     """Reads that may be answered once `applied_at` is applied."""
 
     __slots__ = ("applied_at", "asked_at", "by_stamp", "reads", "waiting")
@@ -128,10 +128,11 @@ class _Confirmed:
         the applied time, not by the clock."""
         self.asked_at = asked_at
         self.waiting = waiting
-        """Reads that were unanswered at `asked_at`; 0 for reads that `Pace` does not measure."""
+        """Reads that were unanswered at `asked_at`; 0 for reads that `AdaptiveQueueLimit` does not
+        measure."""
 
 
-class _Asked:
+class _UnconfirmedReads:
     """Reads that wait for one read index."""
 
     __slots__ = ("at", "reads", "waiting")
@@ -152,7 +153,7 @@ class PartitionReads:
         replica: "Replica",
         *,
         transactions: "Transactions",
-        stamps: "Stamps",
+        stamps: "LeaderTimestamps",
         clock: "Clock",
         limits: "Limits",
         memory: "MemoryBudget",
@@ -167,10 +168,10 @@ class PartitionReads:
         self._replica = replica
         self._stamps = stamps
         self._clock = clock
-        self._pace = Pace.of(limits)
+        self._pace = AdaptiveQueueLimit.of(limits)
         self._new: list[_Read] = []
-        self._asked: dict[int, _Asked] = {}
-        self._confirmed: list[_Confirmed] = []
+        self._asked: dict[int, _UnconfirmedReads] = {}
+        self._confirmed: list[_ConfirmedReads] = []
         self._behind_clock: list[_Read] = []
         self._first_try = FirstTry(clock)
         self.long = LongReads(clock, self._run_long, memory)
@@ -221,7 +222,7 @@ class PartitionReads:
     def wait_for_entry(self, index: int) -> None:
         """Notes that an entry with the current time was proposed at `index`."""
         behind, self._behind_clock = self._behind_clock, []
-        self._confirmed.append(_Confirmed(index, behind, by_stamp=True))
+        self._confirmed.append(_ConfirmedReads(index, behind, by_stamp=True))
 
     def take_needing_entry(self) -> list[Waiter]:
         """Removes the reads for which no entry could be proposed; the caller answers them."""
@@ -241,7 +242,7 @@ class PartitionReads:
         except NotLeaderError:
             self._refuse(reads)
             return
-        self._asked[self._token] = _Asked(reads, self._clock.monotonic(), self.waiting)
+        self._asked[self._token] = _UnconfirmedReads(reads, self._clock.monotonic(), self.waiting)
 
     def serve(self, stopped: Result | None) -> bool:
         """Answers reads whose index is confirmed and applied; true when some are left for the next
@@ -249,7 +250,9 @@ class PartitionReads:
         for ready in self._group.take_reads():
             for token in ready.tokens:
                 asked = self._asked.pop(token)
-                confirmed = _Confirmed(ready.index, asked.reads, False, asked.at, asked.waiting)
+                confirmed = _ConfirmedReads(
+                    ready.index, asked.reads, False, asked.at, asked.waiting
+                )
                 self._confirmed.append(confirmed)
         if not self._confirmed:
             return False
@@ -257,12 +260,12 @@ class PartitionReads:
         # On a full disk, entries of this term that are not applied were not acknowledged to any
         # client either.
         answers_all = stopped is not None and self._group.is_ready
-        due: list[_Confirmed] = []
-        later: list[_Confirmed] = []
+        due: list[_ConfirmedReads] = []
+        later: list[_ConfirmedReads] = []
         for each in self._confirmed:
             is_due = each.applied_at <= applied or (answers_all and not each.by_stamp)
             (due if is_due else later).append(each)
-        rest: list[_Confirmed] = []
+        rest: list[_ConfirmedReads] = []
         new = len(self._new)  # An answer adds one if the level forbids a transaction's commit.
         if due:
             self._confirmed = later
@@ -295,7 +298,7 @@ class PartitionReads:
             self.waiting -= 1
         return is_cancelled
 
-    def _run_long(self, read: LongRead, rests: "Rests") -> None:
+    def _run_long(self, read: LongRead, rests: "YieldPoints") -> None:
         with self._replica.copy(rests) as txn, suppress(ClockBehindError):
             now_ms = None if read.by_stamp else self._stamps.now_ms()
             view = self._view(txn, self._replica.stamp_ms, now_ms)
@@ -379,7 +382,7 @@ class PartitionReads:
             logger.exception("partition %d: a call of a transaction failed", self._partition_id)
             return (Reason.INTERNAL,)
 
-    def _answer(self, due: list[_Confirmed]) -> list[_Confirmed]:
+    def _answer(self, due: list[_ConfirmedReads]) -> list[_ConfirmedReads]:
         """Answers as many reads as one turn allows; returns the others."""
         now_ms = self._stamps.now_ms()
         until: float = self._clock.monotonic() + _ANSWER_S

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Final, NoReturn, cast
 import lmdb
 
 from cluster.partition.progress import CountedReads, CountedWrites, Progress
-from cluster.primitives.redis.rounds import Round
+from cluster.primitives.redis.scripts.rounds import ScriptRound
 from cluster.primitives.usage.meter import Meter
 from cluster.raft.configuration import Configuration, decode_configuration
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
 from cluster.state.parts import drop_parts, join_parts, joined_bytes, stage_part
-from cluster.state.rests import NO_RESTS, Rests
 from cluster.state.store import LATER_TABLES, Table, verified_reads, verified_writes
+from cluster.state.yield_points import NO_RESTS, YieldPoints
 from cluster.storage.lmdb_errors import DISK_ERRORS
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.records import (
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from types import TracebackType
 
-    from cluster.partition.store_pace import StorePace
+    from cluster.partition.store_throttle import StoreThrottle
     from cluster.primitives.context import Context
     from cluster.primitives.kv.notifier import Notifier
     from cluster.primitives.runs.end_counts import EndCounts
@@ -51,7 +51,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 UNSTORED_BYTES_MAX = 8 << 20
-"""Limit of applied changes kept in memory; a `StorePace` lowers it where storing them is slow."""
+"""Limit of applied changes kept in memory; a `StoreThrottle` lowers it where storing them is
+slow."""
 LONG_STORE_BYTES = 10 << 20
 """More changes, which only a large entry leaves, are stored with rests."""
 UNSTORABLE_BYTES_MAX: Final = 64 << 20
@@ -85,7 +86,7 @@ def _digest_steps(txn: ReadTransaction) -> Iterator[str]:
     yield digest.hexdigest()
 
 
-class _Viewing:
+class _ReadScope:
     """A block that reads the applied state. At its end, `reading` turns LMDB's errors about a
     damaged file into `CorruptState`."""
 
@@ -136,7 +137,7 @@ class Replica:
         machine: StateMachine,
         *,
         unstored_bytes_max: int = UNSTORED_BYTES_MAX,
-        pace: StorePace | None = None,
+        pace: StoreThrottle | None = None,
     ) -> None:
         # A restore, which has no pace, goes through whole states.
         read_ahead = store.read_ahead if pace is not None and isinstance(store, LmdbStore) else None
@@ -255,9 +256,9 @@ class Replica:
 
     def begin_round(
         self, txn: ReadTransaction, stamp_ms: int, rest: Callable[[], None] | None = None
-    ) -> Round:
+    ) -> ScriptRound:
         """A round of scripts above the applied state, which `view` has given as `txn`."""
-        return Round(cast("Context", self._machine.context), txn, stamp_ms, rest)
+        return ScriptRound(cast("Context", self._machine.context), txn, stamp_ms, rest)
 
     def listen(self, *, listening: bool) -> None:
         """Sets whether calls are blocked here; see `Context.listening`."""
@@ -442,7 +443,7 @@ class Replica:
         self.unpin()
         self._reading.close()
 
-    def view(self, *, whole: bool = True) -> _Viewing:
+    def view(self, *, whole: bool = True) -> _ReadScope:
         """The applied state and its time in unix milliseconds. The block must not await.
 
         Unless it is `whole`, the rows of sessions and of the state machine's numbers may be older:
@@ -450,10 +451,10 @@ class Replica:
         """
         assert self._usable, "this replica stopped at an error: open it again"
         self._finish(whole=whole)
-        return _Viewing(self._store.read(), self._changes, self._machine.stamp_ms)
+        return _ReadScope(self._store.read(), self._changes, self._machine.stamp_ms)
 
     @contextmanager
-    def copy(self, rests: Rests) -> Generator[ReadTransaction]:
+    def copy(self, rests: YieldPoints) -> Generator[ReadTransaction]:
         """The applied state, as `view(whole=False)`, for a block during which entries are applied
         and stored."""
         with self.view(whole=False):

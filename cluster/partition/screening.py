@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.reads import DAMAGED_ROW
 from cluster.partition.replica import UNSTORABLE_BYTES_MAX
-from cluster.primitives.redis.rounds import EFFECTS
+from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.table import new_machine
 from cluster.state.commands import encode_entry
 from cluster.state.overlay import Overlay
@@ -30,7 +30,7 @@ _SEARCHES_MAX: Final = 8
 _BUSY: Final[Result] = (int(Reason.SHARD_BUSY),)
 
 
-class Screening:
+class DamagedRowFilter:
     """For one entry, with the time `stamp_ms`."""
 
     def __init__(self, replica: Replica, partition: int, stamp_ms: int) -> None:

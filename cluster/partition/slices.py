@@ -22,7 +22,7 @@ _IDLE_MAX: Final = 4
 _threads: Final = threading.local()
 
 
-class Slices:
+class TimeSlicer:
     """One piece of work at a time. What it raises comes out of `start` or `resume`."""
 
     __slots__ = ("_clock", "_first_slices", "_until", "_worker", "has_rested", "is_resting")

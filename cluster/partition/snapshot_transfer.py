@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from cluster.raft.group import RaftGroup
     from cluster.raft.types import NodeId, Outgoing
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.snapshots import Incoming, Snapshots, Source
+    from cluster.storage.snapshots import IncomingSnapshot, Snapshots, Source
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.snapshot")
@@ -73,7 +73,7 @@ class _Window:
                 self.nbytes = max(self.nbytes - config.piece_bytes // 2, config.window_bytes)
 
 
-class _Sending:
+class _OutgoingTransfer:
     """The transfer to one follower."""
 
     __slots__ = ("answered", "came_whole", "heard_at", "next", "source", "window")
@@ -110,7 +110,7 @@ class SnapshotSender:
         self._clock = clock
         self._has_room = has_room
         self._config = config
-        self._sending: dict[NodeId, _Sending] = {}
+        self._sending: dict[NodeId, _OutgoingTransfer] = {}
         self.starts: dict[NodeId, int] = {}
         """How often each follower has confirmed the first piece of a snapshot."""
 
@@ -205,11 +205,11 @@ class SnapshotSender:
         latest = self._snapshots.latest
         if self.wants_snapshot or latest is None or latest.last_index < self._log.base_index:
             return []
-        sending = self._sending[peer] = _Sending(self._snapshots.open(), now, self._config)
+        sending = self._sending[peer] = _OutgoingTransfer(self._snapshots.open(), now, self._config)
         logger.info("node %d gets the snapshot of entry %d", peer, latest.last_index)
         return [self._piece(peer, sending, 0)]
 
-    def _piece(self, peer: NodeId, sending: _Sending, count: int) -> Outgoing:
+    def _piece(self, peer: NodeId, sending: _OutgoingTransfer, count: int) -> Outgoing:
         info = sending.source.info
         offset = sending.next if count else 0
         data = sending.source.read(offset, count) if count else b""
@@ -232,12 +232,15 @@ class SnapshotReceiver:
     """The follower's side. `on_complete` is called once for each complete snapshot."""
 
     def __init__(
-        self, group: RaftGroup, snapshots: Snapshots, on_complete: Callable[[Incoming], None]
+        self,
+        group: RaftGroup,
+        snapshots: Snapshots,
+        on_complete: Callable[[IncomingSnapshot], None],
     ) -> None:
         self._group = group
         self._snapshots = snapshots
         self._on_complete = on_complete
-        self._incoming: Incoming | None = None
+        self._incoming: IncomingSnapshot | None = None
         self._complete = False
 
     @property
@@ -284,7 +287,7 @@ class SnapshotReceiver:
         if not self._complete:
             self.give_up()
 
-    def _incoming_for(self, piece: messages.SnapshotChunk) -> Incoming | None:
+    def _incoming_for(self, piece: messages.SnapshotChunk) -> IncomingSnapshot | None:
         info = SnapshotInfo(piece.last_index, piece.last_term, piece.size, piece.digest)
         if self._incoming is not None and self._incoming.info == info:
             return self._incoming
@@ -309,7 +312,7 @@ class SnapshotTransfer:
         *,
         clock: Clock,
         has_room: Callable[[NodeId], bool],
-        on_complete: Callable[[Incoming], None],
+        on_complete: Callable[[IncomingSnapshot], None],
         config: TransferConfig | None = None,
     ) -> None:
         self._partition_id = group.config.group_id

@@ -17,8 +17,8 @@ from cluster.partition.reads import Waiter
 from cluster.primitives.growth import DATA, NONE, WORK, growth_of
 from cluster.primitives.kv.queries import EXISTS
 from cluster.primitives.redis import growth as redis
-from cluster.primitives.redis.rounds import EFFECTS
 from cluster.primitives.redis.running import NOT_YET, decode
+from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.state.commands import REPLIES
 from cluster.state.packing import pack
 from flo.wire.messages.redis import ATOMIC, REDIS_TAKE, REDIS_WRITE, SCRIPTED
@@ -210,10 +210,10 @@ class SpaceAdmission:
         return cost <= credit
 
     def _refuse(self, command: Command, size: int, waiter: Waiter, refusal: Result) -> None:
-        self._read(EXISTS, (b"", b""), _Refusing(self, command, size, waiter, refusal=refusal))
+        self._read(EXISTS, (b"", b""), _RefusalWaiter(self, command, size, waiter, refusal=refusal))
 
 
-class _Refusing(Waiter):
+class _RefusalWaiter(Waiter):
     """Waits for the read before a refusal."""
 
     def __init__(

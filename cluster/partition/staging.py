@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.redis.rounds import EFFECTS
+from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.state.commands import entry_head
 from cluster.state.parts import numbered
 from cluster.storage.records import JOIN_KIND, PART_KIND
@@ -23,7 +23,7 @@ _WINDOW: Final = 4
 """Entries that are not committed."""
 
 
-class Staging:
+class StagedBatch:
     """`payload` is that of a single entry with the time `stamp_ms`."""
 
     def __init__(self, group: RaftGroup, batch: Batch, payload: bytes, stamp_ms: int) -> None:

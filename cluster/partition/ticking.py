@@ -4,12 +4,12 @@ from threading import get_ident
 from typing import TYPE_CHECKING, Final
 
 from cluster.peers.packing import pack_message
+from cluster.raft.heartbeats import PULSE_S, NodeHeartbeats
 from cluster.raft.messages import PROBE, PROBE_REPLY, PULSE
-from cluster.raft.pulses import PULSE_S, Pulses
 
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
-    from cluster.partition.turn import Network, Turns
+    from cluster.partition.turn import Network, SyncSendLoop
     from cluster.raft.group import RaftGroup
     from cluster.util.clock import Clock
 
@@ -20,12 +20,12 @@ BUSY_MAX_S: Final = 5.0
 """A node that has had no tick for so long falls silent, so that others take its partitions."""
 
 
-class Ticking:
+class Ticker:
     def __init__(
         self,
         partitions: "dict[int, Partition]",
-        pulses: Pulses,
-        turns: "Turns",
+        pulses: NodeHeartbeats,
+        turns: "SyncSendLoop",
         network: "Network",
         clock: "Clock",
     ) -> None:

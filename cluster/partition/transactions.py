@@ -26,7 +26,7 @@ from cluster.primitives.transaction.layouts import OPERATIONS_MAX
 from cluster.primitives.transaction.outcomes import read_outcome
 from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN
 from cluster.state.overlay import Overlay
-from cluster.util.byte_budget import Room
+from cluster.util.byte_budget import ByteBudget
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -121,10 +121,10 @@ class Budget:
     def __init__(self, open_max: int = OPEN_MAX) -> None:
         self.open = 0
         self.open_max = open_max
-        self.room = Room(OPEN_BYTES_MAX)
+        self.room = ByteBudget(OPEN_BYTES_MAX)
 
 
-class _Open:
+class _OpenTransaction:
     """One transaction."""
 
     __slots__ = (
@@ -161,7 +161,7 @@ class Transactions:
         self._partition_id = partition_id
         self._clock = clock
         self._budget = budget
-        self._open: dict[int, _Open] = {}
+        self._open: dict[int, _OpenTransaction] = {}
         self._counter = 0
         self._begins_from = 0.0
 
@@ -273,18 +273,18 @@ class Transactions:
         txn_id = make_id(self._partition_id, term, self._counter)
         if txn_id in self._open:
             return (Reason.TOO_MANY_TRANSACTIONS,)
-        self._open[txn_id] = _Open(namespace, now)
+        self._open[txn_id] = _OpenTransaction(namespace, now)
         self._budget.open += 1
         return 0, txn_id, pinned
 
-    def _do(self, entry: _Open, view: View, operation: Sequence[Item]) -> Result:
+    def _do(self, entry: _OpenTransaction, view: View, operation: Sequence[Item]) -> Result:
         size = sum(len(each) for each in operation if isinstance(each, bytes))
         size -= len(entry.namespace)
         if len(entry.operations) >= OPERATIONS_MAX or entry.nbytes + size > BYTES_MAX:
             return _TOO_LARGE
         if not self._budget.room.has(size + _OPERATION_BYTES):
             return _NO_ROOM
-        sight = _Sight(entry, view, cast(bytes, operation[2]))
+        sight = _KeyView(entry, view, cast(bytes, operation[2]))
         written = -sight.written
         result = sight.do(operation)
         if result[0] != 0:
@@ -305,7 +305,7 @@ class _TooMuchError(Exception):
     """The transaction writes more than `WRITTEN_MAX`."""
 
 
-class _Sight:
+class _KeyView:
     """One key as a transaction sees it: the committed state with the transaction's own changes.
 
     An operation whose condition fails by now is skipped: the commit will be refused.
@@ -313,7 +313,7 @@ class _Sight:
 
     __slots__ = ("_context", "_key", "_namespace", "written")
 
-    def __init__(self, entry: _Open, view: View, key: bytes) -> None:
+    def __init__(self, entry: _OpenTransaction, view: View, key: bytes) -> None:
         """Raises `_TooMuchError` if values have grown beyond the limit since, and
         `ClockBehindError`."""
         find(view, entry.namespace, key)
@@ -382,8 +382,8 @@ def _outcome(view: View, namespace: bytes, txn_id: int, recalled: Result | None)
     return _UNKNOWN
 
 
-def _read(entry: _Open, view: View, code: int, key: bytes) -> Result:
-    record = _Sight(entry, view, key).record
+def _read(entry: _OpenTransaction, view: View, code: int, key: bytes) -> Result:
+    record = _KeyView(entry, view, key).record
     if code == EXISTS:
         return (0, False, 0) if record is None else (0, True, _shown(record.version))
     if record is None:

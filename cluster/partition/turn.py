@@ -97,7 +97,7 @@ class SyncPolicy:
             self._shortest_s, self._count = inf, 0
 
 
-class Turns:
+class SyncSendLoop:
     """Runs the turns of one node. Other code asks for a turn with `request`."""
 
     def __init__(

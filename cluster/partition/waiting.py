@@ -30,7 +30,7 @@ _RETRIES_PER_TICK: Final = 256
 """Held calls that one tick retries: if one is refused, most are."""
 
 
-class Patient(Protocol):
+class BlockingCall(Protocol):
     """A call that may be blocked."""
 
     is_write: bool
@@ -68,12 +68,12 @@ class Patient(Protocol):
         ...
 
 
-class _Place:
+class _WaitEntry:
     """One stay of a call, from `park` or `hold` until it leaves."""
 
     __slots__ = ("call", "is_left", "own", "ticket", "wider")
 
-    def __init__(self, call: Patient, ticket: int) -> None:
+    def __init__(self, call: BlockingCall, ticket: int) -> None:
         self.call = call
         self.ticket = ticket
         self.is_left = False
@@ -82,7 +82,7 @@ class _Place:
         self.wider: tuple[bytes, ...] = ()
 
 
-class Waiting:
+class BlockedCalls:
     """The blocked calls of one replica; only a leader has any."""
 
     def __init__(self, most: int) -> None:
@@ -96,25 +96,25 @@ class Waiting:
         """A call with the topics `checked` could not fail at this applied index."""
         self._tickets = 0
         self._pushes = 0
-        self._parked: dict[bytes, list[_Place]] = {}
+        self._parked: dict[bytes, list[_WaitEntry]] = {}
         self._followers: dict[bytes, set[bytes]] = {}
         """For each wider topic, the topics to wake with it."""
         self._prefixes: dict[int, int] = {}
         """The number of prefix topics with parked calls, by length."""
-        self._members: dict[Patient, _Place] = {}
-        self._held: dict[_Place, None] = {}
+        self._members: dict[BlockingCall, _WaitEntry] = {}
+        self._held: dict[_WaitEntry, None] = {}
         """Members that were refused temporarily, and so queue under no topic."""
         self._owed: dict[bytes, int] = {}
         """Calls to wake with the next tick, by topic."""
-        self._recent: dict[_Place, None] = {}
+        self._recent: dict[_WaitEntry, None] = {}
         """Members since the last tick. Most calls of a busy queue are gone by the next."""
-        self._ends: list[tuple[float, int, _Place]] = []
+        self._ends: list[tuple[float, int, _WaitEntry]] = []
         """The others, in a heap by deadline. It may hold ended calls until it is rebuilt."""
 
     def __len__(self) -> int:
         return len(self._members)
 
-    def park(self, call: Patient) -> bool:
+    def park(self, call: BlockingCall) -> bool:
         """Keeps a call until it is woken, cancelled or timed out; false when too many calls wait.
 
         A call that was parked before keeps its place.
@@ -139,7 +139,7 @@ class Waiting:
             self._followers.setdefault(each, set()).add(topics[0])
         return True
 
-    def hold(self, call: Patient) -> bool:
+    def hold(self, call: BlockingCall) -> bool:
         """Keeps a call that was refused temporarily, to retry it with a tick; false when too many
         calls wait. It keeps its place, but queues under no topic, since it has not seen whether
         there is data."""
@@ -192,13 +192,13 @@ class Waiting:
         owed, self._owed = self._owed, {}
         self.wake(owed)
 
-    def cancel(self, call: Patient) -> None:
+    def cancel(self, call: BlockingCall) -> None:
         """Removes a call that is over."""
         place = self._members.get(call)
         if place is not None:
             self._leave(place)
 
-    def take_all(self) -> list[Patient]:
+    def take_all(self) -> list[BlockingCall]:
         """Removes and returns all calls in order of arrival, when leadership ends."""
         places = sorted(self._members.values(), key=_ticket_of)
         self._parked.clear()
@@ -213,18 +213,18 @@ class Waiting:
             place.is_left, place.call.ticket = True, 0
         return [place.call for place in places]
 
-    def _enter(self, call: Patient) -> _Place | None:
+    def _enter(self, call: BlockingCall) -> _WaitEntry | None:
         ticket = call.ticket
         if not ticket:
             if len(self._members) >= self._most:
                 return None
             self._tickets += 1
             ticket = call.ticket = self._tickets
-        place = self._members[call] = _Place(call, ticket)
+        place = self._members[call] = _WaitEntry(call, ticket)
         self._recent[place] = None
         return place
 
-    def _leave(self, place: _Place) -> None:
+    def _leave(self, place: _WaitEntry) -> None:
         place.is_left = True
         del self._members[place.call]
         if place in self._recent:
@@ -257,7 +257,7 @@ class Waiting:
 
     def _wake_followers(self, topic: bytes, served: int) -> None:
         """Wakes the calls for which `topic` is a wider one."""
-        lines: dict[bytes, list[_Place]] = {}
+        lines: dict[bytes, list[_WaitEntry]] = {}
         # Sorted, so that a simulation is reproducible.
         for follower in sorted(self._followers[topic]):
             places = self._parked[follower]
@@ -268,9 +268,9 @@ class Waiting:
         for line, places in lines.items():
             self._wake_first(sorted(places, key=_ticket_of), served, line)
 
-    def _wake_first(self, parked: list[_Place], served: int, line: bytes) -> None:
+    def _wake_first(self, parked: list[_WaitEntry], served: int, line: bytes) -> None:
         """Wakes calls of one line, which are either all reads or all writes."""
-        woken: list[_Place] = []
+        woken: list[_WaitEntry] = []
         for place in parked:
             if place.is_left:
                 continue
@@ -308,11 +308,11 @@ class Waiting:
                 del self._followers[each]
 
 
-def _line_of(call: Patient) -> bytes:
+def _line_of(call: BlockingCall) -> bytes:
     """Among calls woken by a wider topic, those of one line share what is served."""
     topics = call.topics
     return topics[0] if topics[0].startswith(STREAM_READS) else topics[-2]
 
 
-def _ticket_of(place: _Place) -> int:
+def _ticket_of(place: _WaitEntry) -> int:
     return place.ticket

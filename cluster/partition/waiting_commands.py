@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.load import Load
-from cluster.partition.pace import Pace
+from cluster.partition.queue_limit import AdaptiveQueueLimit
 from cluster.partition.reads import Waiter
 from cluster.primitives.table import announced_by, is_scripted, work_of
 from cluster.raft.pending import PendingTable
@@ -17,18 +17,19 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.config.node import Limits
-    from cluster.partition.staging import Staging
+    from cluster.partition.staging import StagedBatch
     from cluster.primitives.operation import Expansion
     from cluster.primitives.view import Result
     from cluster.raft.types import NodeId, Position
     from cluster.state.commands import Command
-    from cluster.util.byte_budget import Room
+    from cluster.util.byte_budget import ByteBudget
     from cluster.util.clock import Clock
 
 _OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""
 _PACED_BYTES_MAX: Final = 384 << 10
-"""What a Redis request counts at most for `Pace`, whose limit may fall to 1 MiB and stay there."""
+"""What a Redis request counts at most for `AdaptiveQueueLimit`, whose limit may fall to 1 MiB and
+stay there."""
 _SCRIPT_PATIENCE: Final = 4
 """Times `partition_wait_s`. By default a call ends a second later, which a script may take."""
 _LONG_PATIENCE_S: Final = 60.0
@@ -56,7 +57,7 @@ class Batch:
         """Size of the commands plus the cost of applying them, in bytes; see `work_of`."""
 
 
-class Scripted:
+class ScriptCommand:
     """A command that waits for a round of scripts, or is deferred."""
 
     __slots__ = ("at", "command", "size", "waiter")
@@ -68,7 +69,7 @@ class Scripted:
         self.waiter = waiter
 
 
-class Proposed:
+class ProposedCommands:
     """The commands of one log entry that this leader proposed."""
 
     __slots__ = ("at", "commands", "expansions", "nbytes", "waiters", "waiting", "waiting_bytes")
@@ -94,7 +95,7 @@ class Proposed:
         """Bytes in the log when these commands were proposed, including them."""
 
 
-class _Large(Waiter):
+class _LargeCommandWaiter(Waiter):
     """The waiter of a large command, whose bytes are counted apart until its outcome."""
 
     def __init__(self, commands: "WaitingCommands", size: int, waiter: Waiter) -> None:
@@ -118,37 +119,37 @@ class _Large(Waiter):
 
 def sender_of(waiter: Waiter) -> Waiter:
     """The waiter that was submitted with a command."""
-    return waiter.waiter if isinstance(waiter, _Large) else waiter
+    return waiter.waiter if isinstance(waiter, _LargeCommandWaiter) else waiter
 
 
 class WaitingCommands:
-    """Unanswered commands, limited by the partition's `Pace` and the node's byte budget
-    (`Room`)."""
+    """Unanswered commands, limited by the partition's `AdaptiveQueueLimit` and the node's byte
+    budget (`ByteBudget`)."""
 
-    def __init__(self, limits: "Limits", clock: "Clock", room: "Room") -> None:
+    def __init__(self, limits: "Limits", clock: "Clock", room: "ByteBudget") -> None:
         self._limits = limits
         self._clock = clock
         self._room = room
-        self._pace = Pace.of(limits)
+        self._pace = AdaptiveQueueLimit.of(limits)
         self.load = Load()
         self._queue: list[Command] = []
         self._waiters: list[Waiter] = []
         self._sizes: list[int] = []
         self._queue_bytes = 0
-        self.scripted: deque[Scripted] = deque()
+        self.scripted: deque[ScriptCommand] = deque()
         self.defers = False
-        self.deferred: dict[Waiter, Scripted] = {}
+        self.deferred: dict[Waiter, ScriptCommand] = {}
         """Redis commands that have come during a long entry. In the log they would wait as long,
         and could not be withdrawn. Other commands go on: a lease's renewal needs its time."""
         self._scripted_bytes = 0
         """Of `scripted` and `deferred`."""
         self.long_work_at = -inf
         """When the partition was last seen at long work."""
-        self._in_log: PendingTable[Proposed] = PendingTable()
+        self._in_log: PendingTable[ProposedCommands] = PendingTable()
         self._in_log_commands = 0
         self._in_log_bytes = 0
         self._large_bytes = 0
-        self.staging: Staging | None = None
+        self.staging: StagedBatch | None = None
         """The batch that is on its way into the log."""
 
     def __len__(self) -> int:
@@ -182,7 +183,7 @@ class WaitingCommands:
             paced = _OVERHEAD_BYTES if size > LARGE_BYTES else _PACED_BYTES_MAX
             if not self._allows_large(size, paced):
                 return False
-            size, waiter = paced, _Large(self, size, waiter)
+            size, waiter = paced, _LargeCommandWaiter(self, size, waiter)
         else:
             size += work_of(command) + _OVERHEAD_BYTES
             nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + size
@@ -190,11 +191,11 @@ class WaitingCommands:
                 return False
         self._room.take(size)
         if is_scripted(command):
-            self.scripted.append(Scripted(command, size, waiter, self._clock.monotonic()))
+            self.scripted.append(ScriptCommand(command, size, waiter, self._clock.monotonic()))
             self._scripted_bytes += size
             return True
         if self.defers and command[0] in (REDIS_WRITE, REDIS_TAKE):
-            self.deferred[sender_of(waiter)] = Scripted(command, size, waiter, 0.0)
+            self.deferred[sender_of(waiter)] = ScriptCommand(command, size, waiter, 0.0)
             self._scripted_bytes += size
             return True
         self._queue.append(command)
@@ -204,8 +205,8 @@ class WaitingCommands:
         return True
 
     def _allows_large(self, size: int, paced: int) -> bool:
-        """`Pace` sees only `paced` of its bytes. It would refuse all of them unless the partition
-        is idle, and then refuse all other commands."""
+        """`AdaptiveQueueLimit` sees only `paced` of its bytes. It would refuse all of them unless
+        the partition is idle, and then refuse all other commands."""
         fits = not self._large_bytes or self._large_bytes + size <= self._limits.partition_bytes_max
         nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + paced
         return fits and self._room.has_large(size) and self._pace.allows(len(self), nbytes)
@@ -286,8 +287,8 @@ class WaitingCommands:
         return scripted.waiter
 
     def refuse_overdue_scripts(self, now: float) -> None:
-        """`Pace` cannot foresee how long scripts take. Those of calls that have timed out would
-        keep all later ones waiting until these time out too."""
+        """`AdaptiveQueueLimit` cannot foresee how long scripts take. Those of calls that have timed
+        out would keep all later ones waiting until these time out too."""
         oldest = now - _SCRIPT_PATIENCE * self._limits.partition_wait_s
         if self.long_work_at > oldest:
             oldest = min(oldest, now - _LONG_PATIENCE_S)
@@ -315,7 +316,7 @@ class WaitingCommands:
         self._in_log_bytes += batch.nbytes
         now, waiting = self._clock.monotonic(), self._in_log_commands
         expansions = [EXPANSIONS.get(command[0]) for command in batch.commands]
-        proposed = Proposed(
+        proposed = ProposedCommands(
             batch,
             expansions if any(expansions) else None,
             batch.nbytes,
@@ -325,7 +326,7 @@ class WaitingCommands:
         )
         self._in_log.add(position, proposed)
 
-    def applied(self, index: int, term: int) -> "Proposed | None":
+    def applied(self, index: int, term: int) -> "ProposedCommands | None":
         """The commands proposed for the entry applied at `index`; None when another leader proposed
         it."""
         proposed = self._in_log.take(index, term)
@@ -361,7 +362,7 @@ class WaitingCommands:
         count, nbytes = 0, 0
         for size in self._sizes:
             full = nbytes + size > limits.batch_bytes_max or count == limits.batch_commands_max
-            is_large = isinstance(self._waiters[count], _Large)
+            is_large = isinstance(self._waiters[count], _LargeCommandWaiter)
             if count and (full or is_large):
                 break
             count += 1

@@ -1,7 +1,7 @@
 """The network between nodes: authenticated links, frames of messages, redialing. See DESIGN.md."""
 
 from cluster.peers.config import PeerConfig, PeerHandler
-from cluster.peers.identity import Identity, RefusalCode, Refused
+from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
 from cluster.peers.network import ListenError, MessageTooLargeError, PeerNetwork
 from cluster.peers.packing import Message, pack_message
 from cluster.peers.secret import (
@@ -22,8 +22,8 @@ __all__ = [
     "PeerConfig",
     "PeerHandler",
     "PeerNetwork",
+    "PeerRefusal",
     "RefusalCode",
-    "Refused",
     "SecretError",
     "Timer",
     "Timers",

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
-from cluster.peers.identity import Identity, Refused
+from cluster.peers.identity import Identity, PeerRefusal
 from cluster.peers.packing import Message
 from cluster.util.addresses import Address
 
@@ -75,7 +75,7 @@ class PeerHandler(Protocol):
     """The user of the network. All methods are called from the event loop; never from inside `send`
     or `flush`, nor after `close` was called."""
 
-    def verify(self, identity: Identity) -> Refused | None:
+    def verify(self, identity: Identity) -> PeerRefusal | None:
         """Checks a peer that has proved to know the secret; None accepts it. Must not raise."""
         ...
 
@@ -91,6 +91,6 @@ class PeerHandler(Protocol):
         """The messages of one frame, in order; at least one. They are from one turn of the peer."""
         ...
 
-    def on_refused(self, node_id: int, refused: Refused) -> None:
+    def on_refused(self, node_id: int, refused: PeerRefusal) -> None:
         """That node refused this one. Called once, and again when the reason changes."""
         ...

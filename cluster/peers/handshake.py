@@ -24,8 +24,8 @@ from cluster.peers.identity import (
     VERDICT_BYTES,
     Identity,
     IdentityError,
+    PeerRefusal,
     RefusalCode,
-    Refused,
     decode_identity,
     decode_verdict,
     encode_identity,
@@ -48,7 +48,7 @@ _HELLO_BYTES = _HELLO.size
 _MAC_BYTES = 32
 _PROOF_BYTES = IDENTITY_BYTES + _MAC_BYTES
 
-Verify = Callable[[Identity], Refused | None]
+Verify = Callable[[Identity], PeerRefusal | None]
 
 
 class HandshakeError(Exception):
@@ -97,8 +97,8 @@ class Handshake:
         assert len(nonce) == NONCE_BYTES, len(nonce)
         self.done = False
         self.peer: Identity | None = None
-        self.refused_by_us: Refused | None = None
-        self.refused_by_peer: Refused | None = None
+        self.refused_by_us: PeerRefusal | None = None
+        self.refused_by_peer: PeerRefusal | None = None
         self.tls: Tls | None = None
         self._role = role
         lines, offered = accepted_secrets(secret), offered_secrets(secret)
@@ -226,10 +226,10 @@ class Handshake:
             " changed its handshake"
         )
 
-    def _refuse_clear(self, peer: Identity) -> Refused | None:
+    def _refuse_clear(self, peer: Identity) -> PeerRefusal | None:
         if self.tls is not None or self._certificate is None or not knows_tls(peer.level):
             return None
-        return Refused(
+        return PeerRefusal(
             RefusalCode.PROTOCOL_VERSION,
             f"node {peer.node_id} knows level {peer.level} but offers no TLS: start it with a"
             " released version of Flo",

@@ -70,7 +70,7 @@ class RefusalCode(IntEnum):
     """The cluster has removed the refused node."""
 
 
-class Refused(NamedTuple):
+class PeerRefusal(NamedTuple):
     """Why a peer is refused. `code` may be unknown to this version."""
 
     code: int
@@ -128,7 +128,7 @@ def with_supplement(identity: Identity, data: bytes) -> Identity:
     )
 
 
-def encode_verdict(refused: Refused | None) -> bytes:
+def encode_verdict(refused: PeerRefusal | None) -> bytes:
     """Encodes to a fixed size; a long message is truncated."""
     if refused is None:
         return _VERDICT.pack(0, 0, b"")
@@ -136,14 +136,14 @@ def encode_verdict(refused: Refused | None) -> bytes:
     return _VERDICT.pack(refused.code, len(message), message)
 
 
-def decode_verdict(data: bytes) -> Refused | None:
+def decode_verdict(data: bytes) -> PeerRefusal | None:
     """Returns None when the peer accepts. Any bytes of the right size are valid."""
     code, length, message = _VERDICT.unpack(data)
     if code == 0:
         return None
     text = message[:length].decode(errors="replace")
     # The text goes into our log, so it must stay on one line, whatever the peer sends.
-    return Refused(code, "".join(c if c.isprintable() else "?" for c in text))
+    return PeerRefusal(code, "".join(c if c.isprintable() else "?" for c in text))
 
 
 def _from_hex(text: str) -> bytes:

@@ -14,15 +14,15 @@ from cluster.peers.config import PeerConfig, PeerHandler
 from cluster.peers.dialing import Dialers
 from cluster.peers.failures import REASONS, failure_of
 from cluster.peers.frames import FRAME_OVERHEAD_BYTES, PARTED_BYTES_MAX
-from cluster.peers.guests import GUEST, VISIT_S, Guest, OnGuest
 from cluster.peers.handshake import NONCE_BYTES, Handshake, Role
-from cluster.peers.identity import Identity, RefusalCode, Refused
+from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
+from cluster.peers.join_connections import GUEST, VISIT_S, IncomingJoin, OnGuest
 from cluster.peers.link import Link, LinkLimits, tell_nobody
 from cluster.peers.local_sockets import LocalSockets
 from cluster.peers.packing import pack_message, release_buffer
 from cluster.peers.parts import ORDERED_BYTES_MAX, QUEUED_BYTES_MAX, pieces_of, slices_of
+from cluster.peers.problem_log import ProblemLog, logger
 from cluster.peers.timers import LoopTimers, Timer, Timers
-from cluster.peers.troubles import TroubleLog, logger
 from cluster.util.addresses import Address
 from cluster.util.addresses import is_loopback as is_loopback
 from cluster.util.byte_budget import LARGE_BYTES
@@ -91,7 +91,7 @@ class PeerNetwork:
         self._links: dict[int, Link] = {}
         """The established connection of each peer, until its loss has been reported."""
         self._queued: list[Link] = []
-        self._troubles = TroubleLog()
+        self._troubles = ProblemLog()
         self._stopping = False
         self._server: asyncio.Server | None = None
         self._local: LocalSockets | None = None
@@ -270,7 +270,7 @@ class PeerNetwork:
         if link.deadline is not None:
             link.deadline.cancel()
         if node_id == GUEST and self.on_guest is not None:
-            link.on_messages = Guest(link, self.on_guest).hear
+            link.on_messages = IncomingJoin(link, self.on_guest).hear
             link.deadline = self._timers.call_later(VISIT_S, lambda: link.drop("its time is up"))
             return
         self._failed_dials.pop(node_id, None)
@@ -354,16 +354,20 @@ class PeerNetwork:
             memory=self.memory,
         )
 
-    def _verify(self, expected_id: int, identity: Identity) -> Refused | None:
+    def _verify(self, expected_id: int, identity: Identity) -> PeerRefusal | None:
         if identity.node_id == GUEST:
             is_welcome = self.on_guest is not None and not expected_id
-            return None if is_welcome else Refused(RefusalCode.UNKNOWN_NODE, "no node has the id 0")
+            return (
+                None
+                if is_welcome
+                else PeerRefusal(RefusalCode.UNKNOWN_NODE, "no node has the id 0")
+            )
         refused = self._handler.verify(identity)
         if refused is not None:
             return refused
         node_id, own_id = identity.node_id, self._config.identity.node_id
         if expected_id and node_id != expected_id:
-            return Refused(
+            return PeerRefusal(
                 RefusalCode.WRONG_NODE,
                 f"node {own_id} expected node {expected_id} at the address where node {node_id} "
                 "answers: correct the addresses in the member list",

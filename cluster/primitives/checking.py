@@ -26,7 +26,7 @@ def checked_rows(
     """
     stored = txn.stored_rows() if isinstance(txn, FileTransaction) else None
     source = txn if stored is None else stored
-    keys = _Keys(source)
+    keys = _KeyChecker(source)
     first, last_key = after
     for number in range(first, len(Table)):
         table, start = Table(number), last_key + b"\x00" if last_key else b""
@@ -45,7 +45,7 @@ def checked_rows(
             stored.check_free_space()
 
 
-class _Keys:
+class _KeyChecker:
     """Checks KV and LONG together: the checksum of a row of LONG covers its full key."""
 
     def __init__(self, source: ReadTransaction | StoredRows) -> None:

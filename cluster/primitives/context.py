@@ -6,13 +6,13 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import LARGE_REDIS, QUOTAS
-from cluster.primitives.group.fresh import FreshEntries
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
-from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, Bounds
-from cluster.primitives.kv.databases import Ledger
+from cluster.primitives.group.unwritten import UnwrittenEntries
+from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, HistoryLimits
+from cluster.primitives.kv.databases import KeyAccounting
 from cluster.primitives.kv.expiry import ExpiryIndex
 from cluster.primitives.kv.flushes import first_mark
-from cluster.primitives.kv.history import Graves
+from cluster.primitives.kv.history import Tombstones
 from cluster.primitives.kv.notifier import Events, Notifier
 from cluster.primitives.kv.removal import sweep
 from cluster.primitives.objects import Objects
@@ -20,10 +20,10 @@ from cluster.primitives.queue import backfill
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
 from cluster.primitives.queue.leases import Leases
 from cluster.primitives.queue.rows import Queue, decode_queue
-from cluster.primitives.redis import zset_sweep
+from cluster.primitives.redis.zsets import index_backfill as zset_sweep
 from cluster.primitives.runs.end_counts import EndCounts
 from cluster.primitives.runs.functions import Function, decode_function
-from cluster.primitives.runs.posts import Posts
+from cluster.primitives.runs.posts import PartitionOutbox
 from cluster.primitives.stream.commands import drop_stream
 from cluster.primitives.stream.rows import STREAM_KIND, Stream, decode_stream, drop_part
 from cluster.primitives.transaction.outcomes import Outcomes
@@ -31,13 +31,13 @@ from cluster.primitives.usage.quotas import Quotas
 from cluster.state.checksum import corrupt
 from cluster.state.context import BaseContext
 from cluster.state.recent import MOVED
-from cluster.state.rests import NO_RESTS
 from cluster.state.store import Table
+from cluster.state.yield_points import NO_RESTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Sequence
 
-    from cluster.primitives.group.opened import Opened
+    from cluster.primitives.group.cache import CachedGroup
     from cluster.state.commands import DecodedCommand
     from cluster.state.store import ReadTransaction, WriteTransaction
 
@@ -91,20 +91,20 @@ class Context(BaseContext):
             }
         )
         self.expiry = ExpiryIndex()
-        self.bounds = Bounds()
-        self.graves = Graves()
-        self.ledger = Ledger()
+        self.bounds = HistoryLimits()
+        self.graves = Tombstones()
+        self.ledger = KeyAccounting()
         self.outcomes = Outcomes()
         self.queues: Objects[Queue] = Objects(decode_queue)
         self.leases = Leases()
         self.streams: Objects[Stream] = Objects(decode_stream)
         self.groups: Objects[Group] = Objects(decode_group)
-        self.fresh_entries = FreshEntries()
-        self.opened_groups: dict[tuple[bytes, bytes], Opened] = {}
+        self.fresh_entries = UnwrittenEntries()
+        self.opened_groups: dict[tuple[bytes, bytes], CachedGroup] = {}
         """By full key of the stream and name of the group."""
         self.functions: Objects[Function] = Objects(decode_function)
         self.ends = EndCounts()
-        self.posts = Posts(partition, partition_count)
+        self.posts = PartitionOutbox(partition, partition_count)
         self.quiet: set[bytes] = set()
         """Namespaces that are known to have no key `ANNOUNCE`, which saves their runs a read."""
         self.one_revision = False
@@ -142,7 +142,7 @@ class Context(BaseContext):
     def load(self, txn: ReadTransaction, last_session: int, buried: int) -> None:
         super().load(txn, last_session, buried)
         self.expiry.load(txn)
-        self.ledger = Ledger()
+        self.ledger = KeyAccounting()
         self.queues.load()
         self.leases.load()
         self.streams.load()

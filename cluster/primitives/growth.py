@@ -20,8 +20,8 @@ from cluster.primitives.redis.growth import DATA as DATA
 from cluster.primitives.redis.growth import LEASE_BYTES_MAX
 from cluster.primitives.redis.growth import NONE as NONE
 from cluster.primitives.redis.growth import WORK as WORK
-from cluster.primitives.redis.rounds import EFFECTS
 from cluster.primitives.redis.running import decode
+from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.runs import layouts as runs
 from cluster.primitives.stream import layouts as stream
 from cluster.primitives.transaction.layouts import TXN_COMMIT

@@ -29,7 +29,7 @@ Expansion: TypeAlias = "Callable[[ReadTransaction, Kept], Kept]"
 """Makes the full answer from a result that is stored in a short form."""
 
 
-class Placed(Protocol):
+class NamespacedRequest(Protocol):
     """A request that belongs to one namespace."""
 
     @property

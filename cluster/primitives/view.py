@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.levels import FIRST
-from cluster.state.rests import NO_RESTS
 from cluster.state.timers import NEVER_MS
+from cluster.state.yield_points import NO_RESTS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

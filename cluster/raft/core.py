@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from cluster.raft.library import CoreEvents, Library, Peer, use_clock
+from cluster.raft.library import CoreEvents, Peer, PySyncObjAdapter, use_clock
 from cluster.raft.types import GroupConfig, NodeId, Role
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ class Core:
     ) -> None:
         self._clock = clock
         self._journal = journal
-        self._library = Library(config, journal, clock, events)
+        self._library = PySyncObjAdapter(config, journal, clock, events)
         self.term = 0
         self.role = Role.FOLLOWER
         self.is_leader = False

@@ -13,9 +13,9 @@ from math import inf
 from random import Random
 from typing import Final
 
+from cluster.raft.heartbeats import NodeHeartbeats
 from cluster.raft.membership import Membership
 from cluster.raft.messages import PrevoteReply
-from cluster.raft.pulses import Pulses
 from cluster.raft.types import GroupConfig, NodeId
 
 _ROUNDS_KEPT: Final = 16
@@ -36,7 +36,7 @@ class Election:
     """Timers and pre-vote of one replica, independent of messages and the core."""
 
     def __init__(
-        self, config: GroupConfig, members: Membership, rng: Random, pulses: Pulses
+        self, config: GroupConfig, members: Membership, rng: Random, pulses: NodeHeartbeats
     ) -> None:
         self._members = members
         self.is_vouched = False

@@ -15,15 +15,15 @@ from cluster.raft.configuration import Configuration, encode_configuration
 from cluster.raft.core import Core
 from cluster.raft.election import Election
 from cluster.raft.election_log import ElectionLog
-from cluster.raft.inbound import Inbound
+from cluster.raft.heartbeats import NodeHeartbeats
+from cluster.raft.inbound import InboundFilter
 from cluster.raft.journal import CoreJournal
+from cluster.raft.legacy_repair import LegacyReplicaRepair
 from cluster.raft.membership import Membership
 from cluster.raft.outbox import Outbox, SyncedLog
-from cluster.raft.pulses import Pulses
 from cluster.raft.reads import ReadIndex, ReadReady, Token
 from cluster.raft.replication import Replication
 from cluster.raft.steps import Step
-from cluster.raft.teaching import Teaching
 from cluster.raft.timing import SYNC_MAX_S, Timing
 from cluster.raft.types import (
     GroupConfig,
@@ -68,7 +68,7 @@ class RaftGroup:
         has_room: Callable[[NodeId], bool] = _always,
         configuration: Configuration | None = None,
         note_level: Callable[[int], bool] = _always,
-        pulses: Pulses | None = None,
+        pulses: NodeHeartbeats | None = None,
         election_log: ElectionLog | None = None,
     ) -> None:
         self.config = config
@@ -80,7 +80,7 @@ class RaftGroup:
         self._clock = clock
         self._heartbeat_due = False
         self._next_heartbeat = self._next_probe = self._transfer_until = 0.0
-        self._pulses = pulses or Pulses()
+        self._pulses = pulses or NodeHeartbeats()
         self._transfer_to = 0
         self._lost_reads: list[Token] = []
         self._outbox = Outbox(wal, log)
@@ -96,11 +96,11 @@ class RaftGroup:
             has_room=has_room,
             timing=self._pulses.timing,
         )
-        self._teaching = Teaching(
+        self._teaching = LegacyReplicaRepair(
             config.group_id, log=log, outbox=self._outbox, replication=self._replication
         )
         journal = CoreJournal(log, applied_index, members)
-        self._inbound = Inbound(
+        self._inbound = InboundFilter(
             config=config,
             clock=clock,
             wal=wal,
@@ -470,7 +470,7 @@ class RaftGroup:
             self._outbox.send_early((self._transfer_to, message))
 
     def _let_elect(self) -> None:
-        """Makes the most advanced follower the leader, as `teaching.py` needs an election."""
+        """Makes the most advanced follower the leader, as `legacy_repair.py` needs an election."""
         self._teaching.election_wanted = False
         best = max(self._replication.connected, key=self.level_of, default=0)
         if not self._transfer_to and self.level_of(best):

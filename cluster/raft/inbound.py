@@ -19,11 +19,11 @@ if TYPE_CHECKING:
     from cluster.raft.election import Election
     from cluster.raft.election_log import ElectionLog
     from cluster.raft.journal import CoreJournal, Truncation
+    from cluster.raft.legacy_repair import LegacyReplicaRepair
     from cluster.raft.membership import Membership
     from cluster.raft.outbox import Outbox, SyncedLog
     from cluster.raft.reads import ReadIndex
     from cluster.raft.replication import Replication
-    from cluster.raft.teaching import Teaching
     from cluster.raft.types import GroupConfig
     from cluster.storage.group_log import GroupLog
     from cluster.util.clock import Clock
@@ -44,7 +44,7 @@ class _HeldVote(NamedTuple):
     reply: tuple[object, ...]
 
 
-class Inbound:
+class InboundFilter:
     """Handles the messages of one group. Its collaborators are the group's own."""
 
     def __init__(
@@ -60,7 +60,7 @@ class Inbound:
         reads: "ReadIndex",
         outbox: "Outbox",
         members: "Membership",
-        teaching: "Teaching",
+        teaching: "LegacyReplicaRepair",
         note_level: "Callable[[int], bool]",
         election_log: "ElectionLog",
     ) -> None:

@@ -114,7 +114,7 @@ class _CoreTransport(Transport):
         """Nothing to close."""
 
 
-class Library(SyncObj):
+class PySyncObjAdapter(SyncObj):
     """pysyncobj without its storage, network, clock, sending and applying."""
 
     def __init__(

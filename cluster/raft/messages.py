@@ -36,7 +36,7 @@ SNAPSHOT_REPLY: Final = 12
 APPEND_PROGRESS: Final = 13
 LEARN: Final = 14
 LEARN_TARGET: Final = 15
-"""These three are for releases before 0.12.0: see `teaching.py`."""
+"""These three are for releases before 0.12.0: see `legacy_repair.py`."""
 
 PULSE: Final = 16
 """For all groups of two nodes. It has the group and term of each one that the sender leads."""

@@ -14,8 +14,8 @@ from cluster.raft.messages import APPEND, AppendReply, MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, NodeId, Outgoing
 
 if TYPE_CHECKING:
+    from cluster.raft.heartbeats import NodeHeartbeats
     from cluster.raft.membership import Membership
-    from cluster.raft.pulses import Pulses
     from cluster.raft.timing import Timing
     from cluster.storage.group_log import GroupLog
 
@@ -137,7 +137,7 @@ class Replication:
                 best = index
         return best
 
-    def look_around(self, now: float, pulses: "Pulses", *, may_rest: bool) -> float:
+    def look_around(self, now: float, pulses: "NodeHeartbeats", *, may_rest: bool) -> float:
         """Decides which followers rest. Returns when a majority was last heard."""
         last, self._now = self._log.last_index, now
         for follower in self._followers.values():
@@ -255,8 +255,8 @@ class Replication:
         follower.has_replied, follower.is_content = True, reply.success
 
     def on_progress(self, peer: NodeId, reply: AppendReply) -> None:
-        """Handles the reply of a replica that `teaching.py` repairs: it advances, but its entries
-        do not count."""
+        """Handles the reply of a replica that `legacy_repair.py` repairs: it advances, but its
+        entries do not count."""
         follower = self._followers.get(peer)
         if follower is None:
             return

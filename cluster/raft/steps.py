@@ -6,7 +6,7 @@ from typing import NamedTuple
 from cluster.raft.configuration import Configuration, ReplicaId
 
 
-class Goal(NamedTuple):
+class TargetConfiguration(NamedTuple):
     """What a plan wants of one group, in the replicas that its leader knows."""
 
     replicas: tuple[ReplicaId, ...]
@@ -31,7 +31,7 @@ class Step(NamedTuple):
 
 def next_configuration(
     current: Configuration,
-    goal: Goal,
+    goal: TargetConfiguration,
     leader: ReplicaId,
     *,
     fit: Collection[ReplicaId],
@@ -69,7 +69,7 @@ def next_configuration(
 def _may_vote(
     new: ReplicaId,
     voters: frozenset[ReplicaId],
-    goal: Goal,
+    goal: TargetConfiguration,
     leader: ReplicaId,
     *,
     fit: Collection[ReplicaId],
@@ -90,7 +90,7 @@ def spare_voters(voters: Collection[ReplicaId], fit: Collection[ReplicaId]) -> i
     return sum([each in fit for each in voters]) - (len(voters) // 2 + 1)
 
 
-def _step(voters: frozenset[ReplicaId], goal: Goal) -> Step:
+def _step(voters: frozenset[ReplicaId], goal: TargetConfiguration) -> Step:
     planned = [each for each in goal.replicas if each in voters]
     learners = [each for each in goal.replicas if each not in voters]
     return Step((*planned, *sorted(voters - set(planned))), tuple(learners))

@@ -8,9 +8,9 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from cluster.assembly.data import INITIALIZED, snapshot_folder
+from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.data_directory import DataDirectory
 from cluster.control.document import founding_document
-from cluster.control.founding import FoundingParameters
 from cluster.control.key_file import store_keys
 from cluster.control.keyring import FILE as KEYRING
 from cluster.control.topology import CONTROL
@@ -35,7 +35,7 @@ _TERM = 1
 
 def write_directories(
     states: States,
-    parameters: FoundingParameters,
+    parameters: BootstrapParameters,
     paths: Mapping[int, Path],
     advance: Advance = quiet,
     *,

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from cluster.primitives.redis.rounds import EFFECTS
+from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.table import RULES
 from cluster.restore.node_replica import NodeReplica
@@ -29,7 +29,7 @@ _NAMES = {code: op.name for code, op in OPS.items()} | {
 _WITHOUT_COMMANDS = (NOOP_KIND, LEVEL_KIND, CONFIGURATION_KIND, PART_KIND)
 
 
-class Dropped(NamedTuple):
+class DroppedEntries(NamedTuple):
     """The end of a partition's log."""
 
     partition: int
@@ -41,7 +41,7 @@ class Dropped(NamedTuple):
     """Entries that this release cannot decode, whose commands are not counted."""
 
 
-def dropped_of(copy: NodeReplica, first: int) -> Dropped:
+def dropped_of(copy: NodeReplica, first: int) -> DroppedEntries:
     """Of a log that has the entry `first`. Raises BackupError."""
     commands, unreadable = Counter[str](), 0
     for entries in copy.batches(first - 1, copy.last):
@@ -50,7 +50,7 @@ def dropped_of(copy: NodeReplica, first: int) -> Dropped:
                 commands.update(_operations(entry))
             except UnknownCommand:
                 unreadable += 1
-    return Dropped(copy.number, first, copy.last, dict(commands.most_common()), unreadable)
+    return DroppedEntries(copy.number, first, copy.last, dict(commands.most_common()), unreadable)
 
 
 def operation_name(code: int) -> str:

@@ -11,12 +11,12 @@ from typing import cast
 
 from cluster.primitives.context import Context
 from cluster.primitives.kv import keyspace
-from cluster.primitives.kv.bounds import Bounds
+from cluster.primitives.kv.bounds import HistoryLimits
 from cluster.primitives.kv.chunks import split_if_large, whole
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.databases import account
+from cluster.primitives.kv.history_rows import digest_of, earlier_of, missing, slot_of
 from cluster.primitives.kv.keyspace import Record
-from cluster.primitives.kv.past import digest_of, earlier_of, missing, slot_of
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.queue import dedup
 from cluster.primitives.runs.system import call_engine, needs_engine
@@ -41,7 +41,7 @@ _ROWS_MAX = 16
 
 def move_settings(move: Move, source: int, txn: ReadTransaction) -> None:
     """What has no name that tells its partition. It must be there before the queues."""
-    bounds = Bounds()
+    bounds = HistoryLimits()
     bounds.load(txn)
     quotas = Quotas()
     quotas.load(txn)

@@ -6,7 +6,7 @@ from typing import Any
 
 from cluster.primitives.context import Context
 from cluster.primitives.objects import object_key, read_object, scan_objects
-from cluster.primitives.runs import lanes
+from cluster.primitives.runs import flow_control
 from cluster.primitives.runs.functions import decode_function, function_key
 from cluster.primitives.runs.record import (
     BEFORE,
@@ -18,7 +18,7 @@ from cluster.primitives.runs.record import (
     write_run,
 )
 from cluster.restore.moving import Move
-from cluster.restore.offline import Offline, read_page
+from cluster.restore.offline import OfflineCaller, read_page
 from cluster.state.store import ReadTransaction, Table
 from flo.wire.admin.export import unpack_rows
 from flo.wire.messages.engine_terms import SCHEDULE
@@ -34,7 +34,7 @@ _FUNCTIONS = object_key(b"f", b"", b"")[:-1]
 _BEFORE_RUNS: Place = (int(Kind.RUN), b"", b"", 0, b"", LAST_PART)
 
 
-def count_runs(old: Offline) -> int:
+def count_runs(old: OfflineCaller) -> int:
     """Without those that serve schedules, which can be given other ids."""
     count = 0
     for number in old.partitions:
@@ -138,8 +138,8 @@ class RunMover:
             for key, _ in txn.scan(Table.LANES, function.number) if function else ():
                 if function is None or not key.startswith(function.number):
                     break
-                if len(key) == lanes.LANE_BYTES:
-                    change = partial(_set_lane, name, lanes.read_lane(txn, key))
+                if len(key) == flow_control.LANE_BYTES:
+                    change = partial(_set_lane, name, flow_control.read_lane(txn, key))
                     self._move.add(self._move.home(*name), change)
 
 
@@ -149,21 +149,21 @@ def _put_outside(namespace: bytes, run_id: bytes, gate: int, context: Context) -
     if run is None or not run.lane:
         return
     if run.gate == INSIDE:
-        lane = lanes.read_lane(context.txn, run.lane)
+        lane = flow_control.read_lane(context.txn, run.lane)
         lane.inside -= 1
-        lanes.write_lane(context, lane)
+        flow_control.write_lane(context, lane)
     run.gate = PACED if gate == QUEUED else gate  # A queued one is due, and queues anew.
     write_run(context.txn, run)
 
 
-def _set_lane(name: _Name, old: lanes.Lane, context: Context) -> None:
+def _set_lane(name: _Name, old: flow_control.FlowControlState, context: Context) -> None:
     function = context.functions.get(context.txn, function_key(*name))
     assert function is not None, "each function is defined in its home"
-    lane = lanes.read_lane(context.txn, function.number + old.key[len(function.number) :])
+    lane = flow_control.read_lane(context.txn, function.number + old.key[len(function.number) :])
     lane.next_ms = max(lane.next_ms, old.next_ms)
     if old.forget_ms > lane.forget_ms:
         lane.worker, lane.forget_ms = old.worker, old.forget_ms
     pending = find_run(context.txn, name[0], old.pending[:16]) if old.pending else None
     if pending is not None and pending.lane == lane.key:
         lane.pending, lane.first_ms = pending.key, old.first_ms
-    lanes.write_lane(context, lane)
+    flow_control.write_lane(context, lane)

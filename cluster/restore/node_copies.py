@@ -9,13 +9,13 @@ from typing import Any, NamedTuple
 
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
-from cluster.restore.dropped import Dropped, dropped_of
+from cluster.restore.dropped import DroppedEntries, dropped_of
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.node_keys import merged_keyrings, update_keys
 from cluster.restore.node_posts import last_post, set_marks
 from cluster.restore.node_replica import NodeReplica
 from cluster.restore.replay import KEEP_EVERY_BYTES, apply_all
-from cluster.restore.salvage.losses import Lost
+from cluster.restore.salvage.losses import LostObject
 from cluster.restore.salvage.nodes import salvage_best
 from cluster.restore.salvage.rebuilding import rejoin_callers
 from cluster.restore.states import States
@@ -28,7 +28,7 @@ _NOTE = "note.json"
 _NAMED_MAX = 8
 
 
-class Reach(NamedTuple):
+class CopyExtent(NamedTuple):
     """How far the copy of a partition reaches; without a node if it begins empty."""
 
     partition: int
@@ -58,10 +58,10 @@ class NodeCopies:
         self._warn = warn
         self._allow_empty = allow_empty
         self._stop_before = stop_before
-        self.dropped: list[Dropped] = []
+        self.dropped: list[DroppedEntries] = []
         self._may_salvage = salvage
         self._salvaged: list[int] = []
-        self.lost: list[Lost] = []
+        self.lost: list[LostObject] = []
         self.partition_count = self._nodes[0].founding.partition_count
         numbers = set(range(self.partition_count))
         if any(each.has_control for each in self._nodes):
@@ -81,7 +81,7 @@ class NodeCopies:
             self._refuse_missing()
         self.dropped = [self._drop_from(*each) for each in sorted(self._stop_before.items())]
 
-    def _drop_from(self, number: int, entry: int) -> Dropped:
+    def _drop_from(self, number: int, entry: int) -> DroppedEntries:
         option = f"--stop-before {_name(number)}:{entry}"
         copies = self._copies.get(number)
         if not copies:
@@ -118,13 +118,13 @@ class NodeCopies:
     def keyring(self) -> list[str]:
         return merged_keyrings([each.path for each in self._nodes], self._warn)
 
-    def build(self, states: States, advance: Advance) -> list[Reach]:
+    def build(self, states: States, advance: Advance) -> list[CopyExtent]:
         """Goes on with what an interrupted call with the same `identity` has left in `states`."""
         path = states.folder / _NOTE
         if path.exists():
             # Posts may have been delivered since, so nothing is built or marked again.
             note = json.loads(path.read_bytes())
-            found = [Reach(*each) for each in note["found"]]
+            found = [CopyExtent(*each) for each in note["found"]]
             for number in note["states"]:
                 if states.resume(number) is None:
                     raise BackupError(f"{states.folder_of(number)} is lost: run the command again")
@@ -135,7 +135,7 @@ class NodeCopies:
         self._warn_of_troubles()
         return found
 
-    def _build_all(self, states: States, advance: Advance) -> list[Reach]:
+    def _build_all(self, states: States, advance: Advance) -> list[CopyExtent]:
         found = [self._build_best(states, number, advance) for number in self._copies]
         for each in found:
             if each.node is None:
@@ -170,7 +170,7 @@ class NodeCopies:
             except BackupError as error:
                 self._troubles[number].append(str(error))
 
-    def _build_best(self, states: States, number: int, advance: Advance) -> Reach:
+    def _build_best(self, states: States, number: int, advance: Advance) -> CopyExtent:
         copies = self._copies[number]
         while copies:
             try:
@@ -184,23 +184,23 @@ class NodeCopies:
         if self._may_salvage:
             return self._salvage(states, number, advance)
         self._refuse_missing()
-        return Reach(number)
+        return CopyExtent(number)
 
-    def _salvage(self, states: States, number: int, advance: Advance) -> Reach:
+    def _salvage(self, states: States, number: int, advance: Advance) -> CopyExtent:
         end = self._stop_before[number] - 1 if number in self._stop_before else None
         found = salvage_best(states, number, self._nodes, end, advance)
         if found is None:
             if not any(number in each.partitions for each in self._nodes):
                 self._refuse_missing([number])
-            self.lost.append(Lost(number, "all its data: no file has a readable row"))
-            return Reach(number)
+            self.lost.append(LostObject(number, "all its data: no file has a readable row"))
+            return CopyExtent(number)
         node, salvaged = found
         for trouble in self._troubles.pop(number):
             self._warn(f"{trouble}; {_named([number])} is salvaged")
         self.lost += salvaged.lost
         self._salvaged.append(number)
         self._sure_posts[number] = last_post(states.replicas[number])
-        return Reach(number, node.node_id, salvaged.entry, salvaged.stamp_ms)
+        return CopyExtent(number, node.node_id, salvaged.entry, salvaged.stamp_ms)
 
     def _begin(self, states: States, copy: NodeReplica) -> Replica:
         """A state has only committed entries, so that of a directory which is behind can stand in
@@ -217,7 +217,7 @@ class NodeCopies:
                         return replica
             raise
 
-    def _build(self, states: States, copy: NodeReplica, advance: Advance) -> Reach:
+    def _build(self, states: States, copy: NodeReplica, advance: Advance) -> CopyExtent:
         number, path = copy.number, states.folder_of(copy.number) / _NOTE
         known = [each.committed for each in self._copies[number] if not copy.lacks_what(each)]
         note = json.loads(path.read_bytes()) if path.exists() else {}
@@ -236,7 +236,7 @@ class NodeCopies:
         _apply(states, copy, copy.end, advance)
         replica.store()
         unconfirmed = copy.end - note["committed"]
-        return Reach(number, copy.node.node_id, copy.end, replica.stamp_ms, unconfirmed)
+        return CopyExtent(number, copy.node.node_id, copy.end, replica.stamp_ms, unconfirmed)
 
     def _refuse_missing(self, missing: Sequence[int] = ()) -> None:
         missing = missing or [number for number, copies in self._copies.items() if not copies]

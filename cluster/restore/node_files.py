@@ -11,9 +11,9 @@ from typing import Any, cast
 
 from cluster.assembly.data import snapshot_folder
 from cluster.config.node import PARTITIONS_MAX
-from cluster.control import holdings
+from cluster.control import local_replicas
 from cluster.control.directory_files import read_founding, read_members
-from cluster.control.document import Document, founding_document
+from cluster.control.document import MembershipDocument, founding_document
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS, FIRST
 from cluster.storage.files import LOCK_NAME, Bytes, DiskFile, File
@@ -44,9 +44,9 @@ class NodeFiles:
             assert founding is not None
             self.node_id = cast("int", content["node_id"])
             level = cast("int", content.get("level", FIRST))
-            self._has_ids = "has_holdings" in content or (path / holdings.FILE).exists()
-            founded = holdings.of_founder(founding, self.node_id)
-            self.held = holdings.load(path) if self._has_ids else founded
+            self._has_ids = "has_holdings" in content or (path / local_replicas.FILE).exists()
+            founded = local_replicas.of_founder(founding, self.node_id)
+            self.held = local_replicas.load(path) if self._has_ids else founded
         except DataDirectoryError as error:
             raise BackupError(str(error)) from error
         self.founding = founding
@@ -59,7 +59,7 @@ class NodeFiles:
         self.has_changed = self._has_ids or self.document().version > 0
         """Whether the members may be others than at the founding."""
 
-    def document(self) -> Document:
+    def document(self) -> MembershipDocument:
         """The last members and plan that it has known."""
         stored = None
         with suppress(DataDirectoryError):
@@ -78,7 +78,7 @@ class NodeFiles:
         """The partitions whose repair a release before 0.12.0 has begun. Raises BackupError."""
         if not self.generation or self._has_ids:
             return []
-        path = self.path / holdings.REPAIR_FILE
+        path = self.path / local_replicas.REPAIR_FILE
         try:
             return cast("list[int]", read_sealed(path)["partitions"])
         except DataDirectoryError as error:
@@ -104,7 +104,7 @@ class NodeFiles:
         tail_bytes = _TAILS_BYTES // len(self.partitions or [0])
         config = WalConfig(groups_max=PARTITIONS_MAX + 1, tail_bytes=tail_bytes, warn_bytes=1 << 62)
         try:
-            wal = Wal.open(_Unchanged(folder, end), config, where=str(folder))
+            wal = Wal.open(_ReadOnlyStorage(folder, end), config, where=str(folder))
         except (WalDamaged, OSError) as error:
             raise BackupError(self.trouble(error)) from error
         self._stack.callback(wal.close)
@@ -138,7 +138,7 @@ class NodeFiles:
             raise BackupError(f"{self.trouble(error)}: run this as the node's user") from error
 
 
-class _Unchanged:
+class _ReadOnlyStorage:
     """A `Storage` that drops all changes. Opening a log only tidies up behind its last batch."""
 
     def __init__(self, folder: Path, end: tuple[str, int] | None) -> None:
@@ -147,7 +147,7 @@ class _Unchanged:
 
     def open(self, name: str) -> File:
         end = self._end[1] if self._end and self._end[0] == name else None
-        return _UnchangedFile(DiskFile(os.open(self._folder / name, os.O_RDONLY)), end)
+        return _ReadOnlyFile(DiskFile(os.open(self._folder / name, os.O_RDONLY)), end)
 
     def create(self, name: str) -> File:
         raise FileNotFoundError(2, "it has no log", str((self._folder / name).parent))
@@ -167,7 +167,7 @@ class _Unchanged:
         pass
 
 
-class _UnchangedFile:
+class _ReadOnlyFile:
     def __init__(self, file: DiskFile, end: int | None) -> None:
         self._end = end
         """From there on it reads as zero bytes."""

@@ -49,7 +49,7 @@ def write_keys(states: States, newest: KeyTable) -> None:
     stored = states.api_keys() or KeyTable()
     replica = states.replicas.get(CONTROL) or states.add(CONTROL)
     raise_level(replica, ACCESS)
-    head = keys.Head(newest.version, newest.is_closed, len(newest.keys))
+    head = keys.KeyTableHeader(newest.version, newest.is_closed, len(newest.keys))
     rows: dict[bytes, bytes | None] = {keys.KEY + each.name.encode(): None for each in stored.keys}
     rows |= {keys.KEY + each.name.encode(): keys.encoded(each.to_json()) for each in newest.keys}
     rows[keys.HEAD] = keys.encoded(head._asdict())

@@ -48,7 +48,7 @@ def read_page(view: View, read: ExportRead, partition_count: int) -> ExportPage:
     return ExportPage(rows, None if last is None else unpack_place(last))
 
 
-class Offline:
+class OfflineCaller:
     """Stands in for the `Caller` of a client. Raises CorruptState, StoreFull and BackupError."""
 
     def __init__(self, states: States, share: Sequence[int] = ()) -> None:

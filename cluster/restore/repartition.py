@@ -12,14 +12,14 @@ from cluster.primitives.kv.notifier import read_setting, write_setting
 from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.move_runs import count_runs
 from cluster.restore.moving import is_power_of_two
-from cluster.restore.offline import Offline
+from cluster.restore.offline import OfflineCaller
 from cluster.restore.shares import fill
 from cluster.restore.states import States, plain_errors
 from cluster.storage.records import LEVEL_KIND, Entry
 from flo._backup.files import BackupError, make_folder
 
 
-class Repartitioned(NamedTuple):
+class RepartitionResult(NamedTuple):
     states: States
     objects: int
     dropped_runs: int
@@ -34,20 +34,20 @@ def repartitioned(
     *,
     drop_runs: bool = False,
     processes: int = 1,
-) -> Iterator[Repartitioned]:
+) -> Iterator[RepartitionResult]:
     """New states in `folder`, which is made anew; the given ones if they have this count.
 
     `states` are changed: their posts get delivered. `on_objects` is told how many more objects are
     moved. Raises BackupError, and OSError or StoreFull for `folder`.
     """
     if count == states.partition_count:
-        yield Repartitioned(states, 0, 0)
+        yield RepartitionResult(states, 0, 0)
         return
     if folder.exists():
         shutil.rmtree(folder)
     make_folder(folder)
     with plain_errors(folder), States(folder, count) as made:
-        old = Offline(states)
+        old = OfflineCaller(states)
         _check_runs(old, count, drop_runs=drop_runs)
         _settle(old)
         _check_runs(old, count, drop_runs=drop_runs)  # Posts and events may have started some.
@@ -55,10 +55,10 @@ def repartitioned(
         moved = fill(old, new, processes, on_objects)
         new.settle()
         _copy_control(states, made)
-        yield Repartitioned(made, *moved)
+        yield RepartitionResult(made, *moved)
 
 
-def _check_runs(old: Offline, count: int, *, drop_runs: bool) -> None:
+def _check_runs(old: OfflineCaller, count: int, *, drop_runs: bool) -> None:
     former = old.partition_count
     if drop_runs or (is_power_of_two(former) and is_power_of_two(count)):
         return
@@ -73,7 +73,7 @@ def _check_runs(old: Offline, count: int, *, drop_runs: bool) -> None:
         )
 
 
-def _settle(old: Offline) -> None:
+def _settle(old: OfflineCaller) -> None:
     for number in old.partitions:
         old.apply(number)  # So a restore that goes on does not compare it with the cut's digest.
         with old.changing(number) as context:
@@ -82,7 +82,7 @@ def _settle(old: Offline) -> None:
     old.settle()
 
 
-def _found(old: Offline, made: States) -> Offline:
+def _found(old: OfflineCaller, made: States) -> OfflineCaller:
     """Empty partitions with the level and settings of the old ones, and numbers above theirs."""
     level = max(old.states.replicas[number].level for number in old.partitions)
     entry = Entry(1, 1, bytes([LEVEL_KIND]) + encode_level(level, release_of(level)))
@@ -99,7 +99,7 @@ def _found(old: Offline, made: States) -> Offline:
     made.at_ms = old.states.at_ms
     for number in range(made.partition_count):
         made.add(number).apply([entry], entry.index)
-    new = Offline(made)
+    new = OfflineCaller(made)
     new.now_ms = old.now_ms
     for number in new.partitions:
         with new.changing(number) as context:

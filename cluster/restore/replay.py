@@ -22,7 +22,7 @@ from flo._backup.files import (
     unreadable,
     verify,
 )
-from flo._backup.manifests import Cut, Part, read_manifest
+from flo._backup.manifests import PartitionManifest, RestorePoint, read_manifest
 from flo._backup.sets import entries_of
 from flo.wire.messages.backup import RECORD_HEAD
 
@@ -36,7 +36,7 @@ def replayed(
     chain: Sequence[Path],
     folder: Path,
     advance: Advance = quiet,
-    on_compared: Callable[[Cut], None] = lambda _: None,
+    on_compared: Callable[[RestorePoint], None] = lambda _: None,
     on_mismatch: Callable[[MismatchError], None] | None = None,
 ) -> Iterator[States]:
     """The states at the last cut of a chain (`flo._backup.sets.chain_to`), kept in `folder`. That
@@ -57,17 +57,17 @@ def replayed(
 
 def replay(
     states: States,
-    cuts: Iterable[Cut],
+    cuts: Iterable[RestorePoint],
     numbers: Collection[int],
     advance: Advance,
     on_mismatch: Callable[[MismatchError], None] | None = None,
     *,
     checked: Container[Path] = (),
-) -> list[Cut]:
+) -> list[RestorePoint]:
     """Adds some partitions to `states`; returns the cuts that have all digests. The rows of the
     `checked` snapshots are known to be intact."""
     rest = iter(cuts)
-    first, compared = next(rest), list[Cut]()
+    first, compared = next(rest), list[RestorePoint]()
     with _naming_entry(states):
         parts = [part for part in first.parts if part.partition in numbers]
         ends = {part.partition: _load(states, first, part, advance, checked) for part in parts}
@@ -113,7 +113,13 @@ def apply_all(replica: Replica, entries: list[Entry]) -> None:
         entries = entries[len(replica.apply(entries, entries[-1].index)) :]
 
 
-def _load(states: States, cut: Cut, part: Part, advance: Advance, checked: Container[Path]) -> int:
+def _load(
+    states: States,
+    cut: RestorePoint,
+    part: PartitionManifest,
+    advance: Advance,
+    checked: Container[Path],
+) -> int:
     """Returns the last entry of the snapshot."""
     assert part.snapshot is not None, "the first cut of a set has snapshots"
     path = cut.path.with_name(part.snapshot.file)
@@ -146,7 +152,7 @@ class _Log:
             if number in ends and replica.applied_index > ends[number]
         }
 
-    def apply(self, cut: Cut) -> None:
+    def apply(self, cut: RestorePoint) -> None:
         parts = [part for part in cut.parts if part.partition in self._ends]
         if all(self._resumed.get(part.partition, -1) >= part.entry for part in parts):
             self._ends |= {part.partition: part.entry for part in parts}
@@ -162,7 +168,7 @@ class _Log:
                     path, f"ends before its restore point in partition {part.partition}"
                 )
 
-    def _apply_file(self, cut: Cut) -> None:
+    def _apply_file(self, cut: RestorePoint) -> None:
         batch: list[Entry] = []
         size = 0
         before = None
@@ -185,7 +191,11 @@ class _Log:
 
 
 def _mismatches(
-    states: States, first: Cut, compared: Cut | None, cut: Cut, numbers: Container[int]
+    states: States,
+    first: RestorePoint,
+    compared: RestorePoint | None,
+    cut: RestorePoint,
+    numbers: Container[int],
 ) -> Iterator[MismatchError]:
     for part, base in zip(cut.parts, first.parts, strict=True):
         assert base.snapshot is not None

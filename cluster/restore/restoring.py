@@ -9,20 +9,20 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.config.machine import member_directories
+from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.directory_files import is_founded
-from cluster.control.founding import FoundingParameters
 from cluster.control.placement import PlacementError, effective_replication
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.system import system_namespace
 from cluster.restore.directories import write_directories
-from cluster.restore.dropped import Dropped
-from cluster.restore.node_copies import NodeCopies, Reach
+from cluster.restore.dropped import DroppedEntries
+from cluster.restore.node_copies import CopyExtent, NodeCopies
 from cluster.restore.node_files import FOUNDING
 from cluster.restore.repartition import repartitioned
 from cluster.restore.replay import replayed
 from cluster.restore.salvage.backups import salvage_backup
-from cluster.restore.salvage.losses import Lost
-from cluster.restore.staging import Staging
+from cluster.restore.salvage.losses import LostObject
+from cluster.restore.staging import StagingDirectory
 from cluster.restore.states import States, plain_errors
 from cluster.restore.workers import default_count
 from cluster.storage.files import NO_SPACE
@@ -75,14 +75,14 @@ class Report(NamedTuple):
     replication: int = 0
     manifest: str | None = None
     """Of the cut; None for the directories of nodes."""
-    copies: Sequence[Reach] = ()
+    copies: Sequence[CopyExtent] = ()
     objects: int | None = None
     """How many were placed anew; None with the same number of partitions."""
     dropped_runs: int = 0
     is_closed: bool = False
     has_secrets: bool = False
-    dropped: Sequence[Dropped] = ()
-    lost: Sequence[Lost] = ()
+    dropped: Sequence[DroppedEntries] = ()
+    lost: Sequence[LostObject] = ()
     """What a salvage has left out."""
 
 
@@ -91,7 +91,7 @@ def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Repo
     kind = _Nodes if _check(request) else _Backup
     with _advising(), ExitStack() as stack:
         source = kind(request, stack, warn)
-        staging = stack.enter_context(Staging(request.data_dir, request.folders.values()))
+        staging = stack.enter_context(StagingDirectory(request.data_dir, request.folders.values()))
         stack.enter_context(plain_errors(request.data_dir))
         stack.enter_context(_telling_how_to_go_on(source.again, warn))
         asked: list[object] = [
@@ -111,9 +111,9 @@ def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Repo
         else:
             report = Report(*stored)
             report = report._replace(
-                copies=[Reach(*each) for each in report.copies],
-                lost=[Lost(*each) for each in report.lost],
-                dropped=[Dropped(*each) for each in report.dropped],
+                copies=[CopyExtent(*each) for each in report.copies],
+                lost=[LostObject(*each) for each in report.lost],
+                dropped=[DroppedEntries(*each) for each in report.dropped],
             )
         staging.publish()
     return report
@@ -191,7 +191,9 @@ class _Backup:
     def keyring(self) -> list[str]:
         return []
 
-    def build(self, staging: Staging, stack: ExitStack, stage: Stage) -> tuple[States, Report]:
+    def build(
+        self, staging: StagingDirectory, stack: ExitStack, stage: Stage
+    ) -> tuple[States, Report]:
         if staging.begin([self.name, self._partitions, self._on_mismatch is None, *self._attempt]):
             self._warn(_GOING_ON)
         total = sum(size for path in self._chain for _, size in read_manifest(path).files)
@@ -227,7 +229,9 @@ class _Nodes:
     def keyring(self) -> list[str]:
         return self._copies.keyring()
 
-    def build(self, staging: Staging, stack: ExitStack, stage: Stage) -> tuple[States, Report]:
+    def build(
+        self, staging: StagingDirectory, stack: ExitStack, stage: Stage
+    ) -> tuple[States, Report]:
         copies = self._copies
         copies.choose()
         if staging.begin([copies.identity, self._partitions, *self._attempt]):
@@ -243,7 +247,7 @@ def _write(
     request: Request,
     states: States,
     report: Report,
-    staging: Staging,
+    staging: StagingDirectory,
     stage: Stage,
     *,
     keyring: list[str],
@@ -272,7 +276,7 @@ def _write(
                 )
                 states, objects, dropped_runs = stack.enter_context(placing)
             report = report._replace(objects=objects, dropped_runs=dropped_runs)
-        parameters = FoundingParameters(request.members or _ALONE, request.replication, count)
+        parameters = BootstrapParameters(request.members or _ALONE, request.replication, count)
         paths = {node: staging.result / name for node, name in request.folders.items()}
         total = sum(each.used_bytes for each in states.stores.values())
         with stage("wrote", total, "bytes") as advance:

@@ -15,7 +15,7 @@ from cluster.primitives.view import View
 from cluster.restore.move_data import move_data, move_settings
 from cluster.restore.move_runs import RunMover
 from cluster.restore.moving import Move
-from cluster.restore.offline import Offline
+from cluster.restore.offline import OfflineCaller
 from cluster.restore.states import States, plain_errors
 from cluster.restore.workers import run_all
 from cluster.state.errors import CorruptState
@@ -24,7 +24,7 @@ from cluster.storage.lmdb_store import read_copy
 from flo._backup.files import Advance
 
 
-class Moved(NamedTuple):
+class MoveCounts(NamedTuple):
     objects: int
     dropped_runs: int
 
@@ -43,7 +43,7 @@ def shares_of(former: int, count: int, processes: int) -> list[list[int]]:
     return [targets[count * n // parts : count * (n + 1) // parts] for n in range(parts)]
 
 
-def fill(old: Offline, new: Offline, processes: int, on_objects: Advance) -> Moved:
+def fill(old: OfflineCaller, new: OfflineCaller, processes: int, on_objects: Advance) -> MoveCounts:
     """Moves everything; with a single share, in this process."""
     shares = shares_of(old.partition_count, new.partition_count, processes)
     if len(shares) == 1:
@@ -62,7 +62,7 @@ def fill(old: Offline, new: Offline, processes: int, on_objects: Advance) -> Mov
     moved = run_all([partial(task, share) for share in shares], on_objects)
     for number in new.partitions:
         made.add(number)
-    return Moved(sum(each.objects for each in moved), sum(each.dropped_runs for each in moved))
+    return MoveCounts(sum(each.objects for each in moved), sum(each.dropped_runs for each in moved))
 
 
 def _fill_share(
@@ -73,7 +73,7 @@ def _fill_share(
     on_objects: Advance,
     *,
     now_ms: int,
-) -> Moved:
+) -> MoveCounts:
     with plain_errors(folder), States(folder, count) as made, ExitStack() as stack:
         views = [
             View(stack.enter_context(read_copy(file)), stamp_ms, None, level=level)
@@ -85,16 +85,16 @@ def _fill_share(
         for number in share:
             made.add(number)
         try:
-            return _move_all(Move(views, Offline(made, share), on_objects))
+            return _move_all(Move(views, OfflineCaller(made, share), on_objects))
         except DAMAGE as error:
             raise CorruptState(f"LMDB: {error}") from error
 
 
-def _move_all(move: Move) -> Moved:
+def _move_all(move: Move) -> MoveCounts:
     for step in (move_settings, move_data):
         for source, view in enumerate(move.old):
             step(move, source, view.txn)
     runs = RunMover(move)
     runs.move_all()
     move.finish()
-    return Moved(move.objects, runs.dropped)
+    return MoveCounts(move.objects, runs.dropped)

@@ -29,7 +29,7 @@ _DONE = "restore.done"
 _NODE = re.compile(r"node-\d+\Z")
 
 
-class Staging:
+class StagingDirectory:
     """Works inside the empty directory `path`, which may be a volume of its own. `folders` are the
     nodes' directories in it; "" is itself. Raises BackupError and OSError.
 
@@ -47,7 +47,7 @@ class Staging:
         self.placed = self._folder / "placed"
         """For states that the next try does not use."""
 
-    def __enter__(self) -> "Staging":
+    def __enter__(self) -> "StagingDirectory":
         self._was_there = self._path.exists()
         make_folder(self._path)
         self._lock = os.open(self._path, os.O_RDONLY | os.O_DIRECTORY)

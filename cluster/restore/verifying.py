@@ -11,14 +11,14 @@ from cluster.restore.states import States, plain_errors
 from cluster.state.errors import UnknownCommand
 from flo._backup.checking import Verifier
 from flo._backup.files import Advance, BackupError, MismatchError
-from flo._backup.manifests import Cut
+from flo._backup.manifests import RestorePoint
 
 _GROUP_BYTES = 256 << 20
 """Of the snapshots that are restored together; each group reads the logs again."""
 
 
 def try_restore(
-    cuts: Callable[[], Iterable[Cut]],
+    cuts: Callable[[], Iterable[RestorePoint]],
     folder: Path,
     advance: Advance,
     on_mismatch: Callable[[MismatchError], None] | None = None,
@@ -26,7 +26,7 @@ def try_restore(
 ) -> int:
     """Returns how many cuts have all digests. Deletes `folder`, and raises as `replayed` does."""
     first = next(iter(cuts()))
-    compared: list[Cut] = []
+    compared: list[RestorePoint] = []
     shutil.rmtree(folder, ignore_errors=True)
     for numbers in _groups(first):
         folder.mkdir(0o700)
@@ -38,14 +38,14 @@ def try_restore(
     return len(compared)
 
 
-def check_snapshots(first: Cut, advance: Advance, checked: Container[Path] = ()) -> None:
+def check_snapshots(first: RestorePoint, advance: Advance, checked: Container[Path] = ()) -> None:
     """Needs no space. Raises DamagedError."""
     for part in first.parts:
         if part.snapshot and (path := first.path.with_name(part.snapshot.file)) not in checked:
             check_snapshot(path, advance)
 
 
-def _groups(first: Cut) -> Iterator[set[int]]:
+def _groups(first: RestorePoint) -> Iterator[set[int]]:
     numbers, total = set[int](), 0
     for part in first.parts:
         size = part.snapshot.size if part.snapshot else 0
@@ -69,7 +69,7 @@ class RestoringVerifier(Verifier):
         check_snapshot(path, advance)
         self._checked = {each for each in self._checked if each.parent == path.parent} | {path}
 
-    def mismatches(self, cuts: Sequence[Cut], advance: Advance, /) -> list[int]:
+    def mismatches(self, cuts: Sequence[RestorePoint], advance: Advance, /) -> list[int]:
         found: list[MismatchError] = []
         try:
             self._restore(cuts, advance, found.append)
@@ -86,7 +86,10 @@ class RestoringVerifier(Verifier):
         return sorted({each.partition for each in found})
 
     def _restore(
-        self, cuts: Sequence[Cut], advance: Advance, on_mismatch: Callable[[MismatchError], None]
+        self,
+        cuts: Sequence[RestorePoint],
+        advance: Advance,
+        on_mismatch: Callable[[MismatchError], None],
     ) -> None:
         with suppress(OSError):
             try_restore(lambda: cuts, self._folder, advance, on_mismatch, self._checked)

@@ -14,7 +14,7 @@ _ORIGINS_MAX: Final = 4096
 """Each start of a peer makes another origin. The oldest are forgotten."""
 
 
-class _Latest:
+class _LatestAttempt:
     __slots__ = ("call_id", "link")
 
     def __init__(self) -> None:
@@ -22,13 +22,13 @@ class _Latest:
         self.link: NodeId = 0
 
 
-class Arrivals:
+class AttemptOrdering:
     """An origin is a process, known by its token; it numbers its tries upwards. `on_moved` gets an
     origin and a link when the origin's calls begin to come over that link."""
 
     def __init__(self, on_moved: Callable[[int, NodeId], None]) -> None:
         self._on_moved = on_moved
-        self._latest: dict[int, _Latest] = {}
+        self._latest: dict[int, _LatestAttempt] = {}
 
     def admit(self, origin: int, call_id: int, link: NodeId) -> bool:
         """False if a later try of the origin has overtaken this one."""
@@ -36,7 +36,7 @@ class Arrivals:
         if latest is None:
             if len(self._latest) >= _ORIGINS_MAX:
                 del self._latest[next(iter(self._latest))]
-            latest = self._latest[origin] = _Latest()
+            latest = self._latest[origin] = _LatestAttempt()
         if call_id < latest.call_id:
             return False
         latest.call_id = call_id

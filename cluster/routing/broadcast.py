@@ -17,7 +17,7 @@ from cluster.state.packing import pack, unpack
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
-    from cluster.control.devices import Devices
+    from cluster.control.devices import NodeEnvironment
     from cluster.raft.types import NodeId
     from cluster.util.clock import Clock
 
@@ -108,7 +108,7 @@ class Broadcast:
     def __init__(self, clock: Clock, timing: Timing | None = None) -> None:
         self._timing = timing or Timing()
         self.serve: Callable[[Parts], Work] = _know_nothing
-        self.devices: Devices | None = None
+        self.devices: NodeEnvironment | None = None
         self.dropped = {"backlog": 0, "peer": 0, "subscriber": 0}
         """Messages, by the reason."""
         self._clock = clock

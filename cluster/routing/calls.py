@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 from cluster.gate import refusals
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
-from cluster.routing.leader_wait import NOT_NOW, Asked, WaitingWaiter
+from cluster.routing.leader_wait import NOT_NOW, BlockingCallWaiter, BlockingRequest
 from cluster.state.commands import BELOW_FLOOR, EMPTY, FROZEN, OVER_LIMIT, SESSION_UNKNOWN
 from flo.wire.messages import core as wire
 from flo.wire.status import Ran, Reason, Refusal
@@ -60,7 +60,7 @@ class CallOwner(Protocol):
         ...
 
 
-class Call(WaitingWaiter):
+class Call(BlockingCallWaiter):
     """`done` is called exactly once, or never after `cancel`.
 
     The outcome of a call that found nothing is `(EMPTY, arguments)`, with the arguments as they
@@ -125,7 +125,7 @@ class Call(WaitingWaiter):
         until it is open."""
         self.deadline = 0.0
         self.overtime_until = 0.0
-        """The latest deadline that `Overtime` gives it; 0 until its first has passed."""
+        """The latest deadline that `DeadlineExtension` gives it; 0 until its first has passed."""
         self.alone_until = inf
         """From then on, it is refused if this node is cut off from the others."""
         self.bucket: Bucket | None = None
@@ -159,11 +159,11 @@ class Call(WaitingWaiter):
         """It blocks for Flo's client, which goes on at another node after a refusal."""
         self.is_sent_away = False
 
-    def asked(self, now: float) -> Asked:
+    def asked(self, now: float) -> BlockingRequest:
         """A blocking call as a leader gets it."""
         triple, wait_s = (self.session, self.sequence, self.floor), self.wait_until - now
         is_new = not (self.ambiguous or self.renewed)
-        return Asked(self.code, triple, self.args, self.is_write, wait_s, is_new=is_new)
+        return BlockingRequest(self.code, triple, self.args, self.is_write, wait_s, is_new=is_new)
 
     # --- Waiter ---
 

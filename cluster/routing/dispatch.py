@@ -12,13 +12,13 @@ from cluster.primitives.sizes import bytes_of, large_read_bytes
 from cluster.primitives.table import CONSUMES
 from cluster.raft.types import NodeId
 from cluster.routing.calls import Call, CallOwner, Outcome
+from cluster.routing.deadline_extension import DeadlineExtension
 from cluster.routing.deadlines import Deadlines
-from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
+from cluster.routing.leader_wait import BlockingCallWaiter, BlockingRequest, LeaderWait
 from cluster.routing.messages import TOO_LARGE_FOR_PEER
 from cluster.routing.node_sessions import NodeSession, WaitSessions, has_exclusive_session
-from cluster.routing.overtime import Overtime
-from cluster.routing.parked import Parked
-from cluster.routing.reach import Reach
+from cluster.routing.parked import ParkedCalls
+from cluster.routing.reachability import Reachability
 from cluster.state.commands import OPEN_SESSION
 from flo.wire.messages.redis import REDIS_READ
 from flo.wire.status import Refusal
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.config.node import Limits
     from cluster.control.topology import Topology
     from cluster.gate.admission import Admission
-    from cluster.routing.forwarding import Forwarding
+    from cluster.routing.forwarding import CallForwarder
     from cluster.routing.partitions import LocalPartition
     from cluster.util.clock import Clock
     from flo.wire.messages.core import CallContext
@@ -52,7 +52,7 @@ class Dispatcher(CallOwner):
         *,
         topology: "Topology",
         partitions: "Mapping[int, LocalPartition]",
-        forwarding: "Forwarding",
+        forwarding: "CallForwarder",
         clock: "Clock",
         rng: Random,
         limits: "Limits",
@@ -62,7 +62,9 @@ class Dispatcher(CallOwner):
     ) -> None:
         self._node_id = topology.node_id
         replicas = topology.groups
-        self._reach = Reach(self._node_id, replicas, forwarding.is_connected, forwarding.routes)
+        self._reach = Reachability(
+            self._node_id, replicas, forwarding.is_connected, forwarding.routes
+        )
         self._partitions = partitions
         self._forwarding = forwarding
         forwarding.wait_here = self.wait_here
@@ -70,13 +72,15 @@ class Dispatcher(CallOwner):
         self._peer_calls_max = limits.peer_calls_max
         self._admission = admission
         self.timeout_s = request_timeout_ms / 1000
-        self.overtime = overtime = Overtime(partitions, forwarding.tell_working, self.timeout_s)
+        self.overtime = overtime = DeadlineExtension(
+            partitions, forwarding.tell_working, self.timeout_s
+        )
         forwarding.on_working = lambda partition: overtime.hear(partition, clock.monotonic())
         forwarding.on_cause = lambda call, at: overtime.note_cause(call, at, clock.monotonic())
         self._request_turn = request_turn
         self.on_tick: list[Callable[[float], None]] = []
         self._hints: dict[int, NodeId] = dict.fromkeys(replicas, 0)
-        self._parked = Parked()
+        self._parked = ParkedCalls()
         self._deadlines = Deadlines()
         self._is_stopping = False
 
@@ -151,7 +155,7 @@ class Dispatcher(CallOwner):
         return None if call.finished else call
 
     def wait_here(
-        self, partition: "LocalPartition", asked: Asked, waiter: WaitingWaiter
+        self, partition: "LocalPartition", asked: BlockingRequest, waiter: BlockingCallWaiter
     ) -> LeaderWait:
         """Creates a blocking call at this node's replica, for a client of this node or for another
         node. The caller must start it."""

@@ -10,8 +10,8 @@ from cluster.primitives.table import COMMANDS, is_command, is_read, topics_of
 from cluster.primitives.view import Result
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId
-from cluster.routing.arrivals import Arrivals
-from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
+from cluster.routing.arrivals import AttemptOrdering
+from cluster.routing.leader_wait import BlockingCallWaiter, BlockingRequest, LeaderWait
 from cluster.routing.messages import (
     ARGUMENTS,
     FORWARD,
@@ -34,7 +34,7 @@ from cluster.routing.messages import (
     WRITE,
 )
 from cluster.routing.routes import Routes
-from cluster.routing.transit import Transit
+from cluster.routing.transit import CallRelay
 from cluster.state.commands import REPLIES, Command
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.messages.redis import REDIS_READ, REDIS_TAKE, REDIS_WRITE
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from cluster.routing.partitions import LocalPartition
 
 _WITHDRAWABLE: Final = frozenset((REDIS_READ, REDIS_TAKE, REDIS_WRITE))
-_WaitHere: TypeAlias = "Callable[[LocalPartition, Asked, WaitingWaiter], LeaderWait]"
+_WaitHere: TypeAlias = "Callable[[LocalPartition, BlockingRequest, BlockingCallWaiter], LeaderWait]"
 _NodeCall: TypeAlias = "Callable[[tuple[object, ...], Callable[[Result], None]], None]"
 
 
@@ -68,14 +68,14 @@ class MessageSender(Protocol):
         ...
 
 
-class _Blocked(NamedTuple):
+class _BlockedCall(NamedTuple):
     wait: LeaderWait
     partition_id: int
     origin: int | None
     """The token of the process that has sent it; None for a release without relays."""
 
 
-class Forwarding:
+class CallForwarder:
     """Sends calls and serves those of other nodes. When a link is lost, all calls on it end as
     `unknown` at once. `token` is a random number of this process."""
 
@@ -98,9 +98,9 @@ class Forwarding:
         self._out_waits: dict[NodeId, dict[int, Call]] = {}
         """Blocking calls, which do not count towards `calls_to`."""
         self._next_id = 0
-        self._waiting: dict[NodeId, dict[int, _Blocked]] = {}
+        self._waiting: dict[NodeId, dict[int, _BlockedCall]] = {}
         """Blocking calls of other nodes at this node's replicas, by their id on the link."""
-        self._withdrawable: dict[NodeId, dict[int, _Forwarded]] = {}
+        self._withdrawable: dict[NodeId, dict[int, _ForwardedCall]] = {}
         """The same for their Redis calls that do not block."""
         self.wait_here: _WaitHere
         """Creates a blocking call for another node; set by the dispatcher."""
@@ -114,8 +114,8 @@ class Forwarding:
         """How often the link to each node was lost. If it has changed since a request, the answer
         must not be sent."""
         self.routes = Routes(token, self._send)
-        self.transit = Transit(self.routes, self._send, self.has_room)
-        self._arrivals = Arrivals(self._end_waits_of_other_links)
+        self.transit = CallRelay(self.routes, self._send, self.has_room)
+        self._arrivals = AttemptOrdering(self._end_waits_of_other_links)
 
     def is_connected(self, node: NodeId) -> bool:
         return self._network.connected(node) and node not in self.unheard
@@ -152,7 +152,7 @@ class Forwarding:
     def tell_working(self, partition: int, cause: "tuple[Waiter, int] | None") -> None:
         causes: dict[NodeId, object] = {}
         waiter: object = None if cause is None else cause[0]
-        if cause is not None and isinstance(waiter, _Forwarded) and not waiter.finished:
+        if cause is not None and isinstance(waiter, _ForwardedCall) and not waiter.finished:
             causes[waiter.node] = [waiter.call_id, cause[1]]
         for node in self.routes.tokens:
             self._send(node, [FORWARD_REPLY, partition, 0, WORKING, causes.get(node, 0)])
@@ -245,7 +245,7 @@ class Forwarding:
         code: int = fields[4]
         triple, args = tuple(fields[5]), _as_tuple(fields[6])
         partition = self._partitions.get(partition_id)
-        waiter = _Forwarded(self, node, partition_id, fields[2])
+        waiter = _ForwardedCall(self, node, partition_id, fields[2])
         waiter.repeatable = is_query = mode in (READ, STALE)
         is_ordered = is_query or origin is None or self._arrivals.admit(origin, origin_id, node)
         if code in _WITHDRAWABLE and mode in (READ, WRITE):
@@ -282,15 +282,15 @@ class Forwarding:
     def _wait(
         self,
         partition: "LocalPartition",
-        waiter: "_Forwarded",
-        asked: Asked | None,
+        waiter: "_ForwardedCall",
+        asked: BlockingRequest | None,
         origin: int | None,
     ) -> None:
         if asked is None:
             waiter.on_result((Reason.UNKNOWN_OP,))
             return
         waiting = self.wait_here(partition, asked, waiter)
-        self._waiting.setdefault(waiter.node, {})[waiter.call_id] = _Blocked(
+        self._waiting.setdefault(waiter.node, {})[waiter.call_id] = _BlockedCall(
             waiting, waiter.partition_id, origin
         )
         waiting.start()
@@ -397,8 +397,8 @@ class Forwarding:
             self._send(node, [FORWARD_REPLY, partition_id, call_id, RESULT, TOO_LARGE_FOR_PEER])
 
 
-class _Forwarded:
-    """Sends the outcome of another node's call back. Implements `WaitingWaiter`.
+class _ForwardedCall:
+    """Sends the outcome of another node's call back. Implements `BlockingCallWaiter`.
 
     It answers over the link that the call came from, or not at all: the other node may have
     restarted since, and reused the id for another call (row 18 of `cluster/raft/DESIGN.md`).
@@ -407,7 +407,7 @@ class _Forwarded:
     __slots__ = ("_forwarding", "_losses", "call_id", "node", "partition_id", "repeatable")
 
     def __init__(
-        self, forwarding: Forwarding, node: NodeId, partition_id: int, call_id: int
+        self, forwarding: CallForwarder, node: NodeId, partition_id: int, call_id: int
     ) -> None:
         self._forwarding = forwarding
         self.node = node
@@ -473,7 +473,7 @@ def _numbers(triple: tuple[object, ...]) -> tuple[int, int, int] | None:
 
 def _asked(
     code: int, triple: tuple[object, ...], args: tuple[object, ...], *, is_new: bool
-) -> Asked | None:
+) -> BlockingRequest | None:
     """Decodes a blocking call of another node; None if this version does not know it."""
     numbers = _numbers(triple)
     if numbers is None:
@@ -485,7 +485,9 @@ def _asked(
     if not _is_wait(code, args, is_write=is_write, head=(session, sequence, sequence)):
         return None
     wait_s = max(0, wait_ms) / 1000
-    return Asked(code, (session, sequence, sequence), args, is_write, wait_s, is_new=is_new)
+    return BlockingRequest(
+        code, (session, sequence, sequence), args, is_write, wait_s, is_new=is_new
+    )
 
 
 def _is_wait(

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.operation import Answer
     from cluster.routing.calls import Outcome
-    from cluster.util.byte_budget import Room
+    from cluster.util.byte_budget import ByteBudget
 
 
 class Gather:
@@ -26,7 +26,7 @@ class Gather:
     def __init__(
         self,
         count: int,
-        room: Room,
+        room: ByteBudget,
         gathered: Callable[[dict[int, tuple[object, ...]]], None],
         refused: Callable[[Answer], None],
     ) -> None:

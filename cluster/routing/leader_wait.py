@@ -28,7 +28,7 @@ NOT_NOW: Final = (Reason.SHARD_BUSY, Reason.WRITES_STOPPED, Reason.TOO_MANY_PROP
 """Temporary refusals: the same command may be accepted a moment later."""
 
 
-class WaitingWaiter(Waiter, Protocol):
+class BlockingCallWaiter(Waiter, Protocol):
     """The sender of a blocking call."""
 
     __slots__ = ()
@@ -39,7 +39,7 @@ class WaitingWaiter(Waiter, Protocol):
         ...
 
 
-class Asked:
+class BlockingRequest:
     """A blocking call as its sender made it."""
 
     __slots__ = ("args", "code", "is_new", "is_write", "triple", "wait_s")
@@ -66,7 +66,7 @@ class Asked:
 
 
 class LeaderWait(Waiter):
-    """Implements `Patient` too. The sender gets exactly one outcome, or none after
+    """Implements `BlockingCall` too. The sender gets exactly one outcome, or none after
     `cancel`: a result, `(EMPTY,)` after a timeout, or that this node does not lead."""
 
     __slots__ = (
@@ -90,8 +90,8 @@ class LeaderWait(Waiter):
     def __init__(
         self,
         partition: LocalPartition,
-        asked: Asked,
-        waiter: WaitingWaiter,
+        asked: BlockingRequest,
+        waiter: BlockingCallWaiter,
         *,
         now: float,
         request_turn: Callable[[int], None],

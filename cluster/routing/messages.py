@@ -6,7 +6,7 @@
     [RELAY, target node, a FORWARD message]                     from the origin to a relay
     [RELAYED, origin's token, origin's call id, a FORWARD message]  from there to the target
     [FORWARD_REPLY, 0, 0, ROUTES, [token, [node, ...]]]         see `routes.py`
-    [FORWARD_REPLY, partition, 0, WORKING, cause]               see `overtime.py`
+    [FORWARD_REPLY, partition, 0, WORKING, cause]               see `deadline_extension.py`
 
 A node's own calls have positive ids, and those that it relays have negative ones. ROUTES is a reply
 to no call, which releases up to 0.12.0 drop without a word. They never send it, and so they get

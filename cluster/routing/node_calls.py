@@ -11,7 +11,7 @@ from cluster.state.packing import pack, unpack
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.control.devices import Devices
+    from cluster.control.devices import NodeEnvironment
     from cluster.raft.types import NodeId
     from cluster.util.clock import Clock
 
@@ -40,7 +40,7 @@ class NodeCalls:
 
     def __init__(self, clock: Clock) -> None:
         self.serve: dict[int, Callable[[Parts, Answer], None]] = {}
-        self.devices: Devices | None = None
+        self.devices: NodeEnvironment | None = None
         self._clock = clock
         self._links: dict[NodeId, object] = {}
         """A token for each connection: numbers of calls start again with the peer's process."""

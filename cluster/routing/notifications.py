@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 NOTIFY: Final = 3
 """The question `(NOTIFY, namespace, numbers of the database, flags, packed events)`. The other
-questions are in `doors/resp/subscriptions.py`."""
+questions are in `protocols/resp/subscriptions.py`."""
 
 
 class Notifications:

@@ -13,7 +13,7 @@ the client is another call. What that answer has leased comes back when the leas
 consumed would not, so such a call waits for all of its time."""
 
 
-class Parked:
+class ParkedCalls:
     """By partition, oldest first. A call that ends stays until its partition's next `take`."""
 
     __slots__ = ("calls",)

@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from cluster.partition.reads import CallWaiter, Waiter
-    from cluster.partition.waiting import Waiting
+    from cluster.partition.waiting import BlockedCalls
     from cluster.raft.membership import Membership
     from cluster.raft.types import NodeId
     from cluster.state.commands import Command
@@ -70,7 +70,7 @@ class LocalPartition(Protocol):
     def transactions(self) -> LocalTransactions: ...
 
     @property
-    def waiting(self) -> Waiting: ...
+    def waiting(self) -> BlockedCalls: ...
 
     @property
     def broken(self) -> str | None: ...

@@ -11,7 +11,7 @@ from cluster.routing import messages
 from cluster.routing.routes import Routes
 
 
-class _Passed(NamedTuple):
+class _RelayedCall(NamedTuple):
     origin: NodeId
     origin_id: int
     target: NodeId
@@ -19,7 +19,7 @@ class _Passed(NamedTuple):
     is_read: bool
 
 
-class Transit:
+class CallRelay:
     """A call stays here until it is answered or cancelled, or one of its links is lost. So the
     limits of the origins bound the number."""
 
@@ -30,7 +30,7 @@ class Transit:
         self._send = send
         self._has_room = has_room
         self._last_id = 0
-        self._calls: dict[int, _Passed] = {}
+        self._calls: dict[int, _RelayedCall] = {}
         self._ids: dict[tuple[NodeId, int], int] = {}
         """The keys of `_calls`, by the origin and its id of the call."""
 
@@ -40,7 +40,7 @@ class Transit:
     def pass_call(self, origin: NodeId, target: NodeId, call: list[object]) -> None:
         """`call` is a well-formed FORWARD message."""
         partition, origin_id, mode = cast(list[int], call[1:4])
-        passed = _Passed(
+        passed = _RelayedCall(
             origin, origin_id, target, partition, mode in (messages.READ, messages.STALE)
         )
         token = self._routes.tokens.get(origin)
@@ -80,11 +80,11 @@ class Transit:
             elif passed.target == node:
                 self.pass_reply(node, call_id, messages.UNKNOWN, 0)
 
-    def _remove(self, call_id: int) -> _Passed:
+    def _remove(self, call_id: int) -> _RelayedCall:
         passed = self._calls.pop(call_id)
         self._ids.pop((passed.origin, passed.origin_id), None)
         return passed
 
-    def _reply(self, passed: _Passed, kind: object, content: object) -> None:
+    def _reply(self, passed: _RelayedCall, kind: object, content: object) -> None:
         head: list[object] = [messages.FORWARD_REPLY, passed.partition, passed.origin_id]
         self._send(passed.origin, [*head, kind, content])

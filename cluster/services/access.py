@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.control.keys import TableReader
 from cluster.control.topology import CONTROL
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from cluster.raft.messages import MalformedMessageError
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from concurrent.futures import Future
 
     from cluster.config.node import NodeConfig
-    from cluster.control.devices import Devices
+    from cluster.control.devices import NodeEnvironment
     from cluster.gate.grants import KeyTable
     from cluster.partition.partition import Partition
     from cluster.raft.types import NodeId
@@ -43,9 +43,9 @@ _TELL_EVERY_S: Final = 2.0
 _STORE_AGAIN_S: Final = 5.0
 
 
-def gate_of(config: NodeConfig, clock: Clock) -> Gate:
+def gate_of(config: NodeConfig, clock: Clock) -> AccessGate:
     is_required, networks = config.access == "required", config.trusted_networks
-    return Gate(is_required=is_required, secret=config.secret, networks=networks, clock=clock)
+    return AccessGate(is_required=is_required, secret=config.secret, networks=networks, clock=clock)
 
 
 class ControlData(Protocol):
@@ -62,14 +62,14 @@ class ControlData(Protocol):
         ...
 
 
-class Access:
+class ApiKeySync:
     """`groups` are all replicas of the node; `peers` the other nodes. Call `tick` often."""
 
     def __init__(
         self,
-        gate: Gate,
+        gate: AccessGate,
         data: ControlData,
-        devices: Devices,
+        devices: NodeEnvironment,
         *,
         groups: Mapping[int, Partition],
         dispatcher: Dispatcher,

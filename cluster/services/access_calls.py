@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from cluster.control import keys
 from cluster.gate import refusals
-from cluster.gate.ask import KeyRotate
 from cluster.gate.grants import ANYBODY, ApiKey
+from cluster.gate.request import KeyRotate
 from cluster.services.access import LAG_S
 from cluster.services.audit import Audit, log_record
 from cluster.services.control_calls import control_relay, read_page, read_row
-from cluster.services.multi_step import Performance, refusing
+from cluster.services.multi_step import MultiStepExecution, refusing
 from flo._util.api_keys import name_problem
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import check_namespace
@@ -21,16 +21,16 @@ from flo.wire.messages import access as wire
 from flo.wire.messages.core import Done
 from flo.wire.messages.engine import SystemChange, SystemCommit
 from flo.wire.messages.engine_terms import ENGINE
-from flo.wire.messages.run import Expected
+from flo.wire.messages.run import ExpectedVersion
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.routing.dispatch import Dispatcher
-    from cluster.services.access import Access
+    from cluster.services.access import ApiKeySync
     from cluster.services.multi_step import Script
 
 _QUEUED_MAX: Final = 1000
@@ -42,17 +42,17 @@ _MARGIN_S: Final = 0.5
 class _Decision(NamedTuple):
     """What a request makes of the present keys. Without writes, it has nothing left to do."""
 
-    head: keys.Head
+    head: keys.KeyTableHeader
     writes: tuple[SystemChange, ...] = ()
 
 
 class _Change:
     """One request that changes keys."""
 
-    def __init__(self, asked: Ask, done: DoneCallback) -> None:
+    def __init__(self, asked: ClientRequest, done: DoneCallback) -> None:
         self.asked = asked
         self.done = done
-        self.head = keys.Head()
+        self.head = keys.KeyTableHeader()
         """As it left the keys."""
         self.until = 0.0
         self.heard_at = 0.0
@@ -65,7 +65,7 @@ class AccessCalls:
 
     def __init__(
         self,
-        access: Access,
+        access: ApiKeySync,
         dispatcher: Dispatcher,
         node_id: int,
         open_control: Callable[[], Refusal | None],
@@ -76,12 +76,12 @@ class AccessCalls:
         self._relay = control_relay(dispatcher)
         self._timeout_s = dispatcher.timeout_s
         self.audit = Audit(self._relay, access.gate, node_id, dispatcher.timeout_s)
-        self._queued: deque[tuple[Performance, _Change]] = deque()
+        self._queued: deque[tuple[MultiStepExecution, _Change]] = deque()
         """A node makes one change at a time, since each expects the version of the one before."""
         self._is_changing = self._is_beginning = False
         self._committed: list[_Change] = []
 
-    def handlers(self) -> dict[type, Callable[[Ask, DoneCallback], None]]:
+    def handlers(self) -> dict[type, Callable[[ClientRequest, DoneCallback], None]]:
         return {
             wire.KeyCreate: self._change,
             KeyRotate: self._change,
@@ -110,7 +110,7 @@ class AccessCalls:
             else:
                 self._answer(change, wire.KeysChanged(self._is_required(change.head), tuple(late)))
 
-    def _is_required(self, head: keys.Head) -> bool:
+    def _is_required(self, head: keys.KeyTableHeader) -> bool:
         return head.closed or self._access.gate.is_required
 
     def _if_no_keys(self, answer: Answer) -> Answer:
@@ -119,14 +119,14 @@ class AccessCalls:
 
     # --- reading ---
 
-    def _list(self, asked: Ask, done: DoneCallback) -> None:
+    def _list(self, asked: ClientRequest, done: DoneCallback) -> None:
         if not self._access.has_partition:
             done(self._if_no_keys(wire.KeyPage((), False, self._access.gate.is_closed)))
             return
         script = self._page(cast(wire.KeyList, asked.body))
-        Performance(self._relay, asked, self._timeout_s, done).begin(script)
+        MultiStepExecution(self._relay, asked, self._timeout_s, done).begin(script)
 
-    def _read_audit(self, asked: Ask, done: DoneCallback) -> None:
+    def _read_audit(self, asked: ClientRequest, done: DoneCallback) -> None:
         if not self._access.has_partition:
             done(self._if_no_keys(wire.AuditPage((), None)))
         else:
@@ -141,7 +141,7 @@ class AccessCalls:
 
     # --- changing ---
 
-    def _change(self, asked: Ask, done: DoneCallback) -> None:
+    def _change(self, asked: ClientRequest, done: DoneCallback) -> None:
         refusal = self._objection(asked) or self._open_control()
         if refusal is not None:
             done(refusal)
@@ -149,7 +149,7 @@ class AccessCalls:
         if asked.caller is not None:
             asked.caller.changes += 1
         change = _Change(asked, done)
-        performance = Performance(
+        performance = MultiStepExecution(
             self._relay, asked, self._timeout_s, partial(self._decided, change)
         )
         wait_s = min(_CONFIRM_S, performance.left_ms / 1000 - _MARGIN_S)
@@ -157,7 +157,7 @@ class AccessCalls:
         self._queued.append((performance, change))
         self._begin_next()
 
-    def _objection(self, asked: Ask) -> Refusal | None:
+    def _objection(self, asked: ClientRequest) -> Refusal | None:
         body = cast(object, asked.body)
         if _is_stranger(asked):
             return refusals.FIRST_KEY_ELSEWHERE
@@ -210,14 +210,16 @@ class AccessCalls:
                 *decision.writes,
                 SystemChange(keys.HEAD, keys.encoded(change.head._asdict())),
             )
-            answer = yield SystemCommit(keys.NAMESPACE, 0, (Expected(keys.HEAD, version),), writes)
+            answer = yield SystemCommit(
+                keys.NAMESPACE, 0, (ExpectedVersion(keys.HEAD, version),), writes
+            )
             if not isinstance(answer, Refusal):
                 log_record(decision.writes[-1])
                 return Done()
             if answer.reason is not Reason.CAS_MISMATCH:
                 return answer
 
-    def _decide(self, asked: Ask, head: keys.Head) -> Script[_Decision]:
+    def _decide(self, asked: ClientRequest, head: keys.KeyTableHeader) -> Script[_Decision]:
         """The last write of a decision is its record for the audit."""
         body = cast(object, asked.body)
         if isinstance(body, wire.KeyCreate):
@@ -234,7 +236,9 @@ class AccessCalls:
         record = self.audit.record(asked.caller, "key.require", b"", b"", _ON_OFF[is_required])
         return _Decision(head._replace(closed=is_required), (record,))
 
-    def _create(self, asked: Ask, body: wire.KeyCreate, head: keys.Head) -> Script[_Decision]:
+    def _create(
+        self, asked: ClientRequest, body: wire.KeyCreate, head: keys.KeyTableHeader
+    ) -> Script[_Decision]:
         name = body.name.decode()
         row = yield from read_row(keys.KEY + body.name)
         if row is not None and keys.key_of(row.value).digest == body.digest:
@@ -262,7 +266,9 @@ class AccessCalls:
         closed = head.closed or not body.keeps_open
         return _Decision(head._replace(closed=closed, keys=head.keys + 1), writes)
 
-    def _rotate(self, asked: Ask, body: KeyRotate, head: keys.Head) -> Script[_Decision]:
+    def _rotate(
+        self, asked: ClientRequest, body: KeyRotate, head: keys.KeyTableHeader
+    ) -> Script[_Decision]:
         row = yield from read_row(keys.KEY + body.name)
         if row is None:
             raise refusing(_no_such_key(body.name))
@@ -276,7 +282,9 @@ class AccessCalls:
         )
         return _Decision(head, writes)
 
-    def _remove(self, asked: Ask, body: wire.KeyRemove, head: keys.Head) -> Script[_Decision]:
+    def _remove(
+        self, asked: ClientRequest, body: wire.KeyRemove, head: keys.KeyTableHeader
+    ) -> Script[_Decision]:
         row = yield from read_row(keys.KEY + body.name)
         if row is None:
             if (yield from read_row(keys.REMOVED + body.name)) is None:
@@ -305,7 +313,7 @@ _NO_KEY_YET: Final = _conflict("there is no key yet: make one with `flo key crea
 _REQUIRED_BY_SETTING: Final = _conflict('this node has access = "required": change that first')
 
 
-def _is_stranger(asked: Ask) -> bool:
+def _is_stranger(asked: ClientRequest) -> bool:
     """Whether it comes from another machine, and has rights only because the cluster is open."""
     caller = asked.caller
     return caller is not None and caller.grant is ANYBODY and not caller.origin.is_local
@@ -324,10 +332,10 @@ def _mistake_in(body: wire.KeyCreate) -> Refusal | None:
     return None
 
 
-def _read_head() -> Script[tuple[keys.Head, int]]:
+def _read_head() -> Script[tuple[keys.KeyTableHeader, int]]:
     """The head, and the version of its row."""
     row = yield from read_row(keys.HEAD)
-    return (keys.Head(), 0) if row is None else (keys.head_of(row.value), row.version)
+    return (keys.KeyTableHeader(), 0) if row is None else (keys.head_of(row.value), row.version)
 
 
 def _row(key: ApiKey, used_ms: dict[bytes, int]) -> wire.KeyRow:

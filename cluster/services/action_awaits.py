@@ -14,7 +14,16 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.gate import refusals
 from cluster.services.relay import ignore, without_session
 from flo.wire.messages.action import ActionAwait, Awaited
-from flo.wire.messages.run import Lease, RunDetails, RunGet, RunTake, RunTouch, Served, Task, Tasks
+from flo.wire.messages.run import (
+    Lease,
+    RunDetails,
+    RunGet,
+    RunTake,
+    RunTouch,
+    ServedFunction,
+    Task,
+    Tasks,
+)
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.worker import DRAINING, UNHEALTHY
 from flo.wire.routing import partition_of
@@ -23,10 +32,10 @@ from flo.wire.runs.action_runs import assignment_of
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.services.relay import Blocked, Relay
-    from cluster.services.worker_calls import Known, Name, WorkerCalls
+    from cluster.services.relay import BlockingRequest, Relay
+    from cluster.services.worker_calls import Name, WorkerCalls, WorkerRecord
 
 _TURNS_S: Final = 0.1
 """For so long, a partition that had a task gets another turn. Then all are asked again."""
@@ -35,7 +44,7 @@ _WARY_MS: Final = 250
 _WORKERS_MAX: Final = 10_000
 
 
-class _Past:
+class _AwaitHistory:
     """What the earlier awaits of a worker have shown."""
 
     def __init__(self) -> None:
@@ -50,13 +59,13 @@ class ActionAwaits:
     def __init__(self, relay: Relay, workers: WorkerCalls) -> None:
         self._relay = relay
         self._workers = workers
-        self._pasts: dict[Name, _Past] = {}
+        self._pasts: dict[Name, _AwaitHistory] = {}
         """Of the latest workers, the least recent first."""
 
-    def run(self, ask: Ask, done: DoneCallback) -> Blocked:
+    def run(self, ask: ClientRequest, done: DoneCallback) -> BlockingRequest:
         body = cast(ActionAwait, ask.body)
         name = (body.namespace, body.worker)
-        past = self._pasts.pop(name, None) or _Past()
+        past = self._pasts.pop(name, None) or _AwaitHistory()
         self._pasts[name] = past
         if len(self._pasts) > _WORKERS_MAX:
             del self._pasts[next(iter(self._pasts))]
@@ -66,10 +75,17 @@ class ActionAwaits:
 
 
 class _Await:
-    """One request; it implements `Blocked`. It takes in *rounds*, of one partition or of all."""
+    """One request; it implements `BlockingRequest`. It takes in *rounds*, of one partition or of
+    all."""
 
     def __init__(
-        self, relay: Relay, workers: WorkerCalls, past: _Past, ask: Ask, *, done: DoneCallback
+        self,
+        relay: Relay,
+        workers: WorkerCalls,
+        past: _AwaitHistory,
+        ask: ClientRequest,
+        *,
+        done: DoneCallback,
     ) -> None:
         body = cast(ActionAwait, ask.body)
         self._relay = relay
@@ -81,12 +97,12 @@ class _Await:
         """For the partition of the first action, where the client may have a session."""
         self._done: DoneCallback | None = done
         self._until = relay.clock.monotonic() + body.wait_ms / 1000
-        self._homes: dict[int, list[Served]] = {}
+        self._homes: dict[int, list[ServedFunction]] = {}
         for action in dict.fromkeys(body.actions):
             home = partition_of(body.namespace, action, relay.partition_count)
-            self._homes.setdefault(home, []).append(Served(action))
+            self._homes.setdefault(home, []).append(ServedFunction(action))
         self._labels: tuple[bytes, ...] = ()
-        self._takes: dict[int, Blocked | None] = {}
+        self._takes: dict[int, BlockingRequest | None] = {}
         """Those of this round that are unanswered."""
         self._is_turn = False
         self._is_wary = False
@@ -95,7 +111,7 @@ class _Await:
         self._winner = -1
         self._refusal: Refusal | None = None
 
-    def begin(self, known: Known | None) -> None:
+    def begin(self, known: WorkerRecord | None) -> None:
         state = None if known is None else self._workers.state_of(known.entry)
         if state == DRAINING:
             self._answer(refusals.WORKER_DRAINING)
@@ -147,7 +163,7 @@ class _Await:
     def _take(self, partitions: list[int], wait_ms: int) -> None:
         body = self._body
         suspects = int(Suspects.NONE if self._is_wary else Suspects.TOO)
-        takes: dict[int, Blocked | None] = dict.fromkeys(partitions)
+        takes: dict[int, BlockingRequest | None] = dict.fromkeys(partitions)
         self._takes = takes
         for home in partitions:
             served = tuple(self._homes[home])
@@ -199,7 +215,7 @@ class _Await:
         name = (self._body.namespace, self._body.worker)
         self._workers.look_up(name, partial(self._hand_over, task))
 
-    def _hand_over(self, task: Task, known: Known | None) -> None:
+    def _hand_over(self, task: Task, known: WorkerRecord | None) -> None:
         if self._done is None or (known is not None and known.entry.state == DRAINING):
             self._release(task)
             self._answer(refusals.WORKER_DRAINING)

@@ -37,7 +37,7 @@ from flo.wire.messages.run import (
     RunPage,
     RunReport,
     RunTouch,
-    Touched,
+    RunTouchResult,
 )
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import Next
@@ -49,9 +49,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.services.relay import Blocked, Relay
+    from cluster.services.relay import BlockingRequest, Relay
     from cluster.services.worker_calls import WorkerCalls
     from flo.wire.messages.core import Body, Result
     from flo.wire.shapes import Record
@@ -78,17 +78,19 @@ class ActionCalls:
         self._workers = workers
         self._rng = rng
 
-    def handlers(self) -> dict[type[Body], Callable[[Ask, DoneCallback], Blocked | None]]:
+    def handlers(
+        self,
+    ) -> dict[type[Body], Callable[[ClientRequest, DoneCallback], BlockingRequest | None]]:
         """By the type of the request."""
         return {
-            ActionRegister: _Planned(self._relay, self._register),
+            ActionRegister: _PlanHandler(self._relay, self._register),
             ActionDelete: partial(delete_function, self._relay),
-            ActionInvoke: _Planned(self._relay, self._invoke),
-            ActionStatus: _Planned(self._relay, _status),
-            ActionListRuns: _Planned(self._relay, self._list_runs),
-            ActionComplete: _Planned(self._relay, self._complete),
-            ActionFail: _Planned(self._relay, self._fail),
-            ActionTouch: _Planned(self._relay, _touch),
+            ActionInvoke: _PlanHandler(self._relay, self._invoke),
+            ActionStatus: _PlanHandler(self._relay, _status),
+            ActionListRuns: _PlanHandler(self._relay, self._list_runs),
+            ActionComplete: _PlanHandler(self._relay, self._complete),
+            ActionFail: _PlanHandler(self._relay, self._fail),
+            ActionTouch: _PlanHandler(self._relay, _touch),
             ActionList: self._list,
             ActionAwait: ActionAwaits(self._relay, self._workers).run,
         }
@@ -137,7 +139,7 @@ class ActionCalls:
         report = RunReport(namespace, id_of(body.run), 0, 0, worker, int(then), output, outcome)
         return _Plan(shapes.REPORT, report, reported)
 
-    def _list(self, ask: Ask, done: DoneCallback) -> None:
+    def _list(self, ask: ClientRequest, done: DoneCallback) -> None:
         body = cast(ActionList, ask.body)
         count, limit = self._relay.partition_count, min(body.limit, _PAGE_MAX)
         answers: list[Answer] = []
@@ -152,14 +154,14 @@ class ActionCalls:
             self._relay.send(request, ask.context, listed)
 
 
-class _Planned:
+class _PlanHandler:
     """The handler of requests that have a plan."""
 
     def __init__(self, relay: Relay, plan_of: Callable[..., _Plan]) -> None:
         self._relay = relay
         self._plan_of = plan_of
 
-    def __call__(self, ask: Ask, done: DoneCallback) -> None:
+    def __call__(self, ask: ClientRequest, done: DoneCallback) -> None:
         try:
             plan = self._plan_of(ask.body)
         except ProtocolError as error:
@@ -186,7 +188,7 @@ def _touch(body: ActionTouch) -> _Plan:
 
 
 def _touched(result: Result) -> Answer:
-    reasons = cast(Touched, result).reasons
+    reasons = cast(RunTouchResult, result).reasons
     if Reason.NOT_FOUND in reasons:
         return refusals.NO_SUCH_RUN
     return refusals.NOT_THE_HOLDER if any(reasons) else Done()

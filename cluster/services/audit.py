@@ -10,9 +10,9 @@ import logging
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.control import keys
-from cluster.gate.needs import AUDITED
+from cluster.gate.permissions import AUDITED
 from cluster.services.control_calls import read_page
-from cluster.services.multi_step import Performance
+from cluster.services.multi_step import MultiStepExecution
 from flo.wire.messages.access import AuditPage, AuditRead, AuditRow
 from flo.wire.messages.core import CallContext
 from flo.wire.messages.engine import SystemChange, SystemCommit
@@ -23,9 +23,9 @@ from flo.wire.status import Ran, Refusal
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.gate.ask import Ask
     from cluster.gate.callers import Caller
-    from cluster.gate.gate import Gate
+    from cluster.gate.gate import AccessGate
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.services.multi_step import Script
     from cluster.services.relay import Relay
@@ -42,7 +42,7 @@ _IMPORT_S: Final = 60.0
 
 
 class Audit:
-    def __init__(self, relay: Relay, gate: Gate, node_id: int, timeout_s: float) -> None:
+    def __init__(self, relay: Relay, gate: AccessGate, node_id: int, timeout_s: float) -> None:
         self._relay = relay
         self._gate = gate
         self._node_id = node_id
@@ -80,7 +80,7 @@ class Audit:
         if self._is_kept:
             self._write(self.record(caller, action, namespace, name), lambda: None)
 
-    def watching(self, asked: Ask, done: DoneCallback) -> DoneCallback:
+    def watching(self, asked: ClientRequest, done: DoneCallback) -> DoneCallback:
         """A callback for one of the `AUDITED` requests, which records it before it is answered."""
         body, caller = asked.body, asked.caller
         if caller is None or not self._is_kept:
@@ -99,9 +99,9 @@ class Audit:
 
         return answered
 
-    def read(self, asked: Ask, done: DoneCallback) -> None:
+    def read(self, asked: ClientRequest, done: DoneCallback) -> None:
         script = _read(cast(AuditRead, asked.body))
-        Performance(self._relay, asked, self._timeout_s, done).begin(script)
+        MultiStepExecution(self._relay, asked, self._timeout_s, done).begin(script)
 
     def tick(self, now: float) -> None:
         """Tries records again that the control partition has not taken."""

@@ -18,18 +18,18 @@ from flo.wire.status import Ran
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.gate.ask import Ask
     from cluster.gate.callers import Caller
     from cluster.gate.grants import Grant
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
 
 
-class Confinement:
+class PermissionFilter:
     def __init__(self, level: Callable[[], int]) -> None:
         """`level` returns the lowest one among this node's replicas."""
         self._level = level
 
-    def admit(self, ask: Ask, caller: Caller, done: DoneCallback) -> DoneCallback | None:
+    def admit(self, ask: ClientRequest, caller: Caller, done: DoneCallback) -> DoneCallback | None:
         """For a caller that may not write everywhere. Returns the callback for the request's
         answer; None if it is answered already."""
         answer = self._answer_about_session(ask, caller)
@@ -40,7 +40,7 @@ class Confinement:
             return partial(_tell_status, done, caller.grant)
         return done
 
-    def _answer_about_session(self, ask: Ask, caller: Caller) -> Answer | None:
+    def _answer_about_session(self, ask: ClientRequest, caller: Caller) -> Answer | None:
         """Whoever knows the id of a session gets its stored results, and can raise its floor."""
         if type(ask.body) is OpenSession and max(caller.grant.rights.values(), default=0) < WRITE:
             # No partition keeps it. The client's write is then refused under its own name.

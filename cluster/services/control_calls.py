@@ -15,7 +15,7 @@ from flo.wire.run_terms import ITEMS_MAX
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import DoneCallback
     from cluster.routing.calls import Outcome
     from cluster.routing.dispatch import Dispatcher
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 def control_relay(dispatcher: Dispatcher) -> Relay:
     """A relay for `SystemRead` and `SystemCommit`."""
 
-    def run(asked: Ask, done: DoneCallback) -> None:
+    def run(asked: ClientRequest, done: DoneCallback) -> None:
         operation = REQUESTS[type(asked.body)]
 
         def finished(outcome: Outcome) -> None:

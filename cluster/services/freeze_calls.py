@@ -11,13 +11,15 @@ from flo.wire.messages.member import ClusterFreeze, FreezeState
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import DoneCallback
     from cluster.routing.calls import Outcome
     from cluster.routing.dispatch import Dispatcher
 
 
-def freeze_all(dispatcher: Dispatcher, partition_count: int, ask: Ask, done: DoneCallback) -> None:
+def freeze_all(
+    dispatcher: Dispatcher, partition_count: int, ask: ClientRequest, done: DoneCallback
+) -> None:
     order = cast(ClusterFreeze, ask.body)
     outcomes: dict[int, Outcome] = {}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from cluster.services.relay import translating, without_session
-from flo.functions._store.deletion import Withdrawal
+from flo.functions._store.deletion import FunctionCleanup
 from flo.wire.errors import ProtocolError
 from flo.wire.messages.core import Done
 from flo.wire.messages.run import FunctionDefine
@@ -14,13 +14,13 @@ from flo.wire.runs import run_shapes as shapes
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.services.relay import Relay
     from flo.wire.messages.action import ActionDelete
 
 
-def delete_function(relay: Relay, ask: Ask, done: DoneCallback) -> None:
+def delete_function(relay: Relay, ask: ClientRequest, done: DoneCallback) -> None:
     """The definition goes last, so that a repeated request completes one that was cut off."""
     body = cast("ActionDelete", ask.body)
     slot = relay.slot_of(body.namespace, body.action)
@@ -30,7 +30,9 @@ def delete_function(relay: Relay, ask: Ask, done: DoneCallback) -> None:
     except ProtocolError as error:
         done(error.refusal)
         return
-    withdrawal = Withdrawal(body.namespace, body.action, relay.partition_count, relay.clock.wall_ms)
+    withdrawal = FunctionCleanup(
+        body.namespace, body.action, relay.partition_count, relay.clock.wall_ms
+    )
 
     def go_on(answer: Answer | None) -> None:
         request = withdrawal.next_request(answer)

@@ -13,9 +13,9 @@ from flo.wire.messages.kv_watch import (
     KvChange,
     KvChanges,
     KvDeletePrefix,
-    KvPlace,
     KvPrefixDeleted,
     KvWatch,
+    KvWatchCursor,
 )
 from flo.wire.status import Refusal
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from cluster.config.node import Limits
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.kv.watch import Change
     from cluster.primitives.operation import DoneCallback
     from cluster.primitives.view import Result
@@ -37,7 +37,7 @@ class KeyCalls:
         self._partition_count = partition_count
         self._limits = limits
 
-    def watch(self, ask: Ask, done: DoneCallback) -> Call | None:
+    def watch(self, ask: ClientRequest, done: DoneCallback) -> Call | None:
         """Answers with changes as soon as there are any. After the wait it tells the place that was
         reached, from which the client goes on."""
         body = cast("KvWatch", ask.body)
@@ -50,12 +50,12 @@ class KeyCalls:
                 done(outcome)
             elif outcome[0] == EMPTY:
                 place = place_in(cast("Sequence[object]", outcome[1]))
-                done(KvChanges(False, False, KvPlace(*place), ()))
+                done(KvChanges(False, False, KvWatchCursor(*place), ()))
             else:
                 tell(outcome)
 
         tell = answering(_changes, done)
-        place = body.place or KvPlace(0, 0, 0, None)
+        place = body.place or KvWatchCursor(0, 0, 0, None)
         max_bytes = min(self._limits.scan_page_bytes_max, ask.asker.answer_bytes_max)
         asked = (body.namespace, body.prefix, body.exact, max_bytes, body.place is None)
         call = self._dispatcher.read(
@@ -64,7 +64,7 @@ class KeyCalls:
         )
         return call if body.wait_ms else None
 
-    def delete_prefix(self, ask: Ask, done: DoneCallback) -> None:
+    def delete_prefix(self, ask: ClientRequest, done: DoneCallback) -> None:
         """Deletes a few keys; the answer says where to go on."""
         partition, namespace, prefix, after = cast("KvDeletePrefix", ask.body)
         if partition >= self._partition_count:
@@ -79,7 +79,9 @@ def _changes(result: Result) -> KvChanges:
     lost, more, place, changes = cast(
         "tuple[bool, bool, tuple[int, int, int, bytes | None], Iterable[Change]]", result[1:]
     )
-    return KvChanges(lost, more, KvPlace(*place), tuple([KvChange(*each) for each in changes]))
+    return KvChanges(
+        lost, more, KvWatchCursor(*place), tuple([KvChange(*each) for each in changes])
+    )
 
 
 def _deleted(result: Result) -> KvPrefixDeleted:

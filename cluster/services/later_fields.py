@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.gate.ask import Ask
+from cluster.gate.request import ClientRequest
 from cluster.primitives.runs.delivery import has_origin
 from flo.wire.messages.engine import SystemCommit
 from flo.wire.messages.run import Commit, RunList, RunReport, RunStart, TxnCommitPosts
@@ -26,7 +26,7 @@ MAY_HAVE_LATER_FIELDS: Final[tuple[type, ...]] = (
 )
 
 
-def has_later_fields(ask: Ask) -> bool:
+def has_later_fields(ask: ClientRequest) -> bool:
     """For a request of a type in `MAY_HAVE_LATER_FIELDS`."""
     body: Any = ask.body
     kind: type = type(body)
@@ -39,7 +39,7 @@ def has_later_fields(ask: Ask) -> bool:
     return any(type(post) is RunStart and has_origin(post) for post in body.posts)
 
 
-def without_later_fields(ask: Ask) -> Ask:
+def without_later_fields(ask: ClientRequest) -> ClientRequest:
     body: Any = ask.body
     kind: type = type(body)
     if kind is RunStart:
@@ -49,11 +49,11 @@ def without_later_fields(ask: Ask) -> Ask:
     else:
         posts = [RunStart(*post[:8]) if type(post) is RunStart else post for post in body.posts]
         body = body._replace(posts=tuple(posts))
-    return Ask(body, ask.context, ask.asker, ask.caller)
+    return ClientRequest(body, ask.context, ask.asker, ask.caller)
 
 
 def falling_back(
-    run: Callable[[Ask, DoneCallback], object], ask: Ask, done: DoneCallback
+    run: Callable[[ClientRequest, DoneCallback], object], ask: ClientRequest, done: DoneCallback
 ) -> DoneCallback:
     """A callback that repeats the request without its later fields if the leader refuses them.
     Partitions rise one by one, so a node's own replicas do not tell the level of the others."""

@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from cluster.config.node import Limits
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer
     from cluster.routing.dispatch import Dispatcher
     from cluster.services.scan_cursors import ScanCursors
-    from cluster.util.byte_budget import Room
+    from cluster.util.byte_budget import ByteBudget
 
 _LIMIT_DEFAULT = 100
 
@@ -40,7 +40,7 @@ class Listings:
         partition_count: int,
         cursors: ScanCursors,
         limits: Limits,
-        room: Room,
+        room: ByteBudget,
     ) -> None:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
@@ -48,7 +48,7 @@ class Listings:
         self._bytes_max = limits.scan_page_bytes_max
         self._room = room
 
-    def queues(self, ask: Ask, done: Callable[[Answer], None]) -> None:
+    def queues(self, ask: ClientRequest, done: Callable[[Answer], None]) -> None:
         """Lists queues of all partitions."""
 
         def answer(entries: list[Numbered], cursor: bytes | None) -> None:
@@ -56,7 +56,7 @@ class Listings:
 
         self._list(ask, QUEUE_LIST, answer, done)
 
-    def streams(self, ask: Ask, done: Callable[[Answer], None]) -> None:
+    def streams(self, ask: ClientRequest, done: Callable[[Answer], None]) -> None:
         """Lists streams of all partitions."""
 
         def answer(entries: list[Numbered], cursor: bytes | None) -> None:
@@ -66,7 +66,7 @@ class Listings:
 
     def _list(
         self,
-        ask: Ask,
+        ask: ClientRequest,
         code: int,
         answer: Callable[[list[Numbered], bytes | None], None],
         done: Callable[[Answer], None],

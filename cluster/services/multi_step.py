@@ -13,9 +13,9 @@ from flo.wire.messages.core import CallContext
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.services.relay import Blocked, Relay
+    from cluster.services.relay import BlockingRequest, Relay
     from flo.wire.messages.core import Body
 
 _T = TypeVar("_T")
@@ -35,10 +35,12 @@ def ask(body: Body) -> Script[Any]:
     return answer
 
 
-class Performance:
+class MultiStepExecution:
     """Runs one script, within the time of the client's request."""
 
-    def __init__(self, relay: Relay, asked: Ask, timeout_s: float, done: DoneCallback) -> None:
+    def __init__(
+        self, relay: Relay, asked: ClientRequest, timeout_s: float, done: DoneCallback
+    ) -> None:
         self.relay = relay
         self.asked = asked
         self.uses_session = False
@@ -49,7 +51,7 @@ class Performance:
         self._deadline = relay.clock.monotonic() + timeout_s
         self._done = done
         self._script: Script[Answer] | None = None
-        self._blocked: Blocked | None = None
+        self._blocked: BlockingRequest | None = None
         self._answers: list[Answer | None] = [None]
         self._is_running = False
         self.is_stopped = False

@@ -25,20 +25,20 @@ from flo.wire.messages.usage import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import DoneCallback
     from cluster.primitives.view import Result
     from cluster.routing.dispatch import Dispatcher
-    from cluster.util.byte_budget import Room
+    from cluster.util.byte_budget import ByteBudget
 
 
 class NamespaceCalls:
-    def __init__(self, dispatcher: Dispatcher, partition_count: int, room: Room) -> None:
+    def __init__(self, dispatcher: Dispatcher, partition_count: int, room: ByteBudget) -> None:
         self._room = room
         self._dispatcher = dispatcher
         self._partition_count = partition_count
 
-    def list(self, ask: Ask, done: DoneCallback) -> None:
+    def list(self, ask: ClientRequest, done: DoneCallback) -> None:
         """Lists the namespaces that have anything in one partition, and that the caller may
         read."""
         partition, limit, after = cast("NamespaceList", ask.body)
@@ -51,7 +51,7 @@ class NamespaceCalls:
             finished = answering(_page, done)
             self._dispatcher.read(partition, NAMESPACE_LIST, (after, limit), ask.context, finished)
 
-    def _look_up(self, ask: Ask, names: tuple[bytes, ...], done: DoneCallback) -> None:
+    def _look_up(self, ask: ClientRequest, names: tuple[bytes, ...], done: DoneCallback) -> None:
         """Reads the first entry from each name on, so the others' number has no influence."""
         partition, limit, _ = cast("NamespaceList", ask.body)
 
@@ -68,7 +68,7 @@ class NamespaceCalls:
                 partition, NAMESPACE_LIST, (start, 1), ask.context, gather.slot(at)
             )
 
-    def set(self, ask: Ask, done: DoneCallback) -> None:
+    def set(self, ask: ClientRequest, done: DoneCallback) -> None:
         """Changes the settings of a namespace in one partition."""
         partition, namespace, history_bytes = cast("NamespaceSet", ask.body)
         if self._is_there(partition, done):
@@ -76,13 +76,13 @@ class NamespaceCalls:
             finished = answering(lambda _: wire.Done(), done)
             self._dispatcher.write(partition, NAMESPACE_SET, args, ask.context, finished)
 
-    def limit(self, ask: Ask, done: DoneCallback) -> None:
+    def limit(self, ask: ClientRequest, done: DoneCallback) -> None:
         namespace, partition, max_bytes = cast(NamespaceLimit, ask.body)
         if self._is_there(partition, done):
             args, finished = (namespace, max_bytes), answering(to_limits, done)
             self._dispatcher.write(partition, NAMESPACE_LIMIT, args, ask.context, finished)
 
-    def usage(self, ask: Ask, done: DoneCallback) -> None:
+    def usage(self, ask: ClientRequest, done: DoneCallback) -> None:
         """What the namespaces that the caller may read use in one partition."""
         partition, name, least_index = cast(NamespaceUsageRead, ask.body)
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from cluster.gate.ask import Ask, Asker
 from cluster.gate.counts import OWN
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from flo.wire.messages.core import CallContext
 from flo.wire.routing import slot_of
 from flo.wire.status import Refusal
@@ -17,10 +17,10 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
     from flo.wire.messages.core import Body, Result
 
-_ASKER = Asker(door=OWN)
+_ASKER = ProtocolLimits(door=OWN)
 
 
-class Blocked(Protocol):
+class BlockingRequest(Protocol):
     """A request that may wait for long."""
 
     def stop_waiting(self) -> None:
@@ -34,15 +34,20 @@ class Blocked(Protocol):
 
 class Relay:
     def __init__(
-        self, run: Callable[[Ask, DoneCallback], Blocked | None], partition_count: int, clock: Clock
+        self,
+        run: Callable[[ClientRequest, DoneCallback], BlockingRequest | None],
+        partition_count: int,
+        clock: Clock,
     ) -> None:
         self._run = run
         self.partition_count = partition_count
         self.clock = clock
 
-    def send(self, body: Body, context: CallContext | None, done: DoneCallback) -> Blocked | None:
+    def send(
+        self, body: Body, context: CallContext | None, done: DoneCallback
+    ) -> BlockingRequest | None:
         """Runs a request whose fields are within their limits."""
-        return self._run(Ask(body, context, _ASKER), done)
+        return self._run(ClientRequest(body, context, _ASKER), done)
 
     def slot_of(self, namespace: bytes, name: bytes) -> int:
         return slot_of(namespace, name, self.partition_count)

@@ -9,8 +9,8 @@ from cluster.gate import refusals
 from cluster.gate.counts import DOORS, NOT_TIMED, OWN, RESP
 from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.levels import ORIGINS
-from cluster.primitives.kv.kept import COUNTER
 from cluster.primitives.kv.queries import MGET
+from cluster.primitives.kv.retained_versions import COUNTER
 from cluster.primitives.runs.operations import WITH_LATER_FIELDS
 from cluster.primitives.table import READS, topics_of
 from cluster.primitives.transfer.export_queries import EXPORT
@@ -19,15 +19,15 @@ from cluster.routing.calls import answering
 from cluster.routing.gather import Gather
 from cluster.routing.node_sessions import new_token
 from cluster.services.action_calls import ActionCalls
-from cluster.services.authorization import Confinement
+from cluster.services.authorization import PermissionFilter
 from cluster.services.freeze_calls import freeze_all
 from cluster.services.import_calls import code_of_import, refuse_import, refuse_page
 from cluster.services.key_calls import KeyCalls
 from cluster.services.later_fields import falling_back, has_later_fields, without_later_fields
 from cluster.services.listings import Listings
 from cluster.services.namespace_calls import NamespaceCalls
-from cluster.services.relay import Blocked, Relay, ignore
-from cluster.services.routes import Answering, Counting, Homes, Route
+from cluster.services.relay import BlockingRequest, Relay, ignore
+from cluster.services.routes import PartitionLookupCache, ResponseBuilder, ResponseCounter, Route
 from cluster.services.scans import Scans
 from cluster.services.secret_calls import SecretCalls
 from cluster.services.transaction_calls import TransactionCalls
@@ -76,7 +76,7 @@ if TYPE_CHECKING:
     from cluster.config.node import Limits
     from cluster.control.keyring import Keyring
     from cluster.gate.admission import Admission
-    from cluster.gate.ask import Ask, Asker
+    from cluster.gate.request import ClientRequest, ProtocolLimits
     from cluster.primitives.operation import Arguments, DoneCallback
     from cluster.primitives.view import Result
     from cluster.routing.dispatch import Dispatcher
@@ -84,7 +84,7 @@ if TYPE_CHECKING:
     from cluster.services.scan_cursors import ScanCursors
 
 
-class Describe(Protocol):
+class NodeDescriber(Protocol):
     """Describes this node and the cluster to clients."""
 
     def partition_table(self) -> wire.PartitionTable: ...
@@ -109,7 +109,7 @@ class Router:
         *,
         partition_count: int,
         cursors: "ScanCursors",
-        describe: Describe,
+        describe: NodeDescriber,
         rng: Random,
         limits: "Limits",
         admission: "Admission",
@@ -121,14 +121,14 @@ class Router:
         self._partition_count = partition_count
         self._cursors = cursors
         self._describe = describe
-        self._confinement = Confinement(describe.level)
+        self._confinement = PermissionFilter(describe.level)
         self._rng = rng
         self._limits = limits
         self._answer_bytes_max: int = limits.answer_bytes_max
         self._redis_value_bytes_max: int = limits.redis_value_bytes_max
         self.admission = admission
         self._routes: dict[str, dict[type, Route]] = {door: {} for door in (*DOORS, OWN)}
-        self._homes = Homes(partition_count)
+        self._homes = PartitionLookupCache(partition_count)
         self._transactions = TransactionCalls(dispatcher, partition_count)
         self._keys = keys
         relay = Relay(self.run, partition_count, dispatcher.clock)
@@ -139,7 +139,7 @@ class Router:
 
     def _handlers(
         self, relay: Relay
-    ) -> "dict[type, Callable[[Ask, DoneCallback], Blocked | None]]":
+    ) -> "dict[type, Callable[[ClientRequest, DoneCallback], BlockingRequest | None]]":
         """For the requests that are not one call of one partition."""
         dispatcher, partition_count = self._dispatcher, self._partition_count
         cursors, limits, admission, rng = self._cursors, self._limits, self.admission, self._rng
@@ -186,11 +186,13 @@ class Router:
             KvWatch: keys.watch,
         }
 
-    def serve(self, request: type, handler: "Callable[[Ask, DoneCallback], None]") -> None:
+    def serve(
+        self, request: type, handler: "Callable[[ClientRequest, DoneCallback], None]"
+    ) -> None:
         """Adds the handler of a type of request."""
         self._others[request] = handler
 
-    def run(self, ask: "Ask", done: "DoneCallback") -> Blocked | None:
+    def run(self, ask: "ClientRequest", done: "DoneCallback") -> BlockingRequest | None:
         """Runs the request and calls `done` with its answer.
 
         Returns a call that may block for long, so that it can be cancelled when its client
@@ -216,8 +218,8 @@ class Router:
             done = confined
         if operation is None:
             began = NOT_TIMED if getattr(ask.body, "wait_ms", 0) else monotonic()
-            return self._others.get(request, _not_served)(ask, Counting(done, tally, began))
-        body: Any = ask.body  # `Placed`; a cast would be a call.
+            return self._others.get(request, _not_served)(ask, ResponseCounter(done, tally, began))
+        body: Any = ask.body  # `NamespacedRequest`; a cast would be a call.
         early, txn_of, wait_of = operation.early, operation.txn, operation.wait_ms
         refusal = early(body) if early is not None else None
         if refusal is not None:
@@ -226,7 +228,9 @@ class Router:
             return None
         txn = txn_of(body) if txn_of is not None else None
         if txn is not None:
-            self._transactions.operate(ask, operation, txn, Counting(done, tally, monotonic()))
+            self._transactions.operate(
+                ask, operation, txn, ResponseCounter(done, tally, monotonic())
+            )
             return None
         wait_ms: int = wait_of(body) if wait_of is not None else 0
         if wait_ms and operation.waiting is not None:
@@ -243,14 +247,14 @@ class Router:
         else:
             partition = partition_of_slot(operation.slot(body), self._partition_count)
         dispatcher, code, wait_s = self._dispatcher, operation.code, wait_ms / 1000
-        finished = Answering(operation, done, tally, NOT_TIMED if wait_ms else monotonic())
+        finished = ResponseBuilder(operation, done, tally, NOT_TIMED if wait_ms else monotonic())
         if operation.effect == "write":
             call = dispatcher.write(partition, code, args, ask.context, finished, wait_s=wait_s)
         else:
             call = dispatcher.read(partition, code, args, ask.context, finished, wait_s=wait_s)
         return call if wait_ms or door == RESP else None
 
-    def _value_bytes_max(self, asker: "Asker") -> int:
+    def _value_bytes_max(self, asker: "ProtocolLimits") -> int:
         if asker.door == RESP and self.admission.large_redis.is_allowed():
             return self._redis_value_bytes_max
         return min(int(self._limits.value_bytes_max), asker.value_bytes_max)
@@ -262,7 +266,7 @@ class Router:
 
     # --- several partitions in parallel: linearizable per key, but not across keys ---
 
-    def _mget(self, ask: "Ask", done: "DoneCallback") -> None:
+    def _mget(self, ask: "ClientRequest", done: "DoneCallback") -> None:
         body = cast(wire.KvMget, ask.body)
         places: dict[int, list[int]] = {}
         for place, key in enumerate(body.keys):
@@ -300,26 +304,26 @@ class Router:
 
     # --- on this node ---
 
-    def _ping(self, _ask: "Ask", done: "DoneCallback") -> None:
+    def _ping(self, _ask: "ClientRequest", done: "DoneCallback") -> None:
         done(wire.Pong())
 
-    def _partition_table(self, _ask: "Ask", done: "DoneCallback") -> None:
+    def _partition_table(self, _ask: "ClientRequest", done: "DoneCallback") -> None:
         done(self._describe.partition_table())
 
-    def _node_list(self, _ask: "Ask", done: "DoneCallback") -> None:
+    def _node_list(self, _ask: "ClientRequest", done: "DoneCallback") -> None:
         done(self._describe.node_list())
 
-    def _identity(self, _ask: "Ask", done: "DoneCallback") -> None:
+    def _identity(self, _ask: "ClientRequest", done: "DoneCallback") -> None:
         done(ClusterIdentity(self._describe.identity()))
 
-    def _cluster_status(self, ask: "Ask", done: "DoneCallback") -> None:
+    def _cluster_status(self, ask: "ClientRequest", done: "DoneCallback") -> None:
         body = cast(wire.ClusterStatusRequest, ask.body)
         if body.partition is not None and body.partition >= self._partition_count:
             done(self._no_such_partition(body.partition))
             return
         done(wire.ClusterStatus(self._describe.status(body.partition, digest=body.digest)))
 
-    def _open_session(self, ask: "Ask", done: "DoneCallback") -> None:
+    def _open_session(self, ask: "ClientRequest", done: "DoneCallback") -> None:
         partition = cast(wire.OpenSession, ask.body).partition
         if partition >= self._partition_count:
             done(self._no_such_partition(partition))
@@ -331,7 +335,7 @@ class Router:
         token = new_token(self._rng)
         self._dispatcher.open_session(partition, token, ask.context, answering(opened, done))
 
-    def _export(self, ask: "Ask", done: "DoneCallback") -> None:
+    def _export(self, ask: "ClientRequest", done: "DoneCallback") -> None:
         partition, max_bytes, namespace, prefix, after = cast(ExportRead, ask.body)
         if partition >= self._partition_count:
             done(self._no_such_partition(partition))
@@ -352,7 +356,7 @@ class Router:
             args = (*args, partition, self._partition_count)
         self._dispatcher.read(partition, code, args, ask.context, answering(exported, done))
 
-    def _import(self, ask: "Ask", done: "DoneCallback") -> None:
+    def _import(self, ask: "ClientRequest", done: "DoneCallback") -> None:
         body = cast(ImportRows, ask.body)
         if body.partition >= self._partition_count:
             done(self._no_such_partition(body.partition))
@@ -376,12 +380,12 @@ class Router:
         return refusals.no_such_partition(partition, self._partition_count)
 
 
-def _authenticate(ask: "Ask", done: "DoneCallback") -> None:
+def _authenticate(ask: "ClientRequest", done: "DoneCallback") -> None:
     refusal = None if ask.caller is None else ask.caller.present(cast(Auth, ask.body).key)
     done(refusal or wire.Done())
 
 
-def _not_served(ask: "Ask", done: "DoneCallback") -> None:
+def _not_served(ask: "ClientRequest", done: "DoneCallback") -> None:
     done(refusals.not_served(OP_OF_REQUEST[type(ask.body)].name))
 
 

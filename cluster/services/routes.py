@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.gate.needs import AUDITED
+from cluster.gate.permissions import AUDITED
 from cluster.primitives.operation import to_answer
 from cluster.primitives.table import REQUESTS
 from cluster.services.later_fields import MAY_HAVE_LATER_FIELDS
@@ -12,7 +12,7 @@ from flo.wire.routing import partition_of
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from cluster.gate.counts import Tally
+    from cluster.gate.counts import OperationStats
     from cluster.primitives.operation import Answer, DoneCallback, Operation
     from cluster.routing.calls import Outcome
 
@@ -26,7 +26,7 @@ class Route:
 
     __slots__ = ("is_audited", "may_have_later_fields", "operation", "tally")
 
-    def __init__(self, request: type, tally: Tally) -> None:
+    def __init__(self, request: type, tally: OperationStats) -> None:
         self.tally = tally
         self.is_audited = request in AUDITED
         self.may_have_later_fields = request in MAY_HAVE_LATER_FIELDS
@@ -34,7 +34,7 @@ class Route:
         """None unless the request is one call of one partition."""
 
 
-class Homes:
+class PartitionLookupCache:
     """The partitions of recent keys, queues and streams. Few names get most requests, and a look-up
     is much cheaper than the hash."""
 
@@ -56,13 +56,13 @@ class Homes:
         return partition
 
 
-class Answering:
+class ResponseBuilder:
     """Makes the client's answer of the outcome of a call, and counts it."""
 
     __slots__ = ("began", "done", "operation", "tally")
 
     def __init__(
-        self, operation: Operation, done: DoneCallback, tally: Tally, began: float
+        self, operation: Operation, done: DoneCallback, tally: OperationStats, began: float
     ) -> None:
         self.operation = operation
         self.done = done
@@ -75,19 +75,19 @@ class Answering:
         if isinstance(answer, Refusal) or not self.began:
             tally.count(answer, self.began)
         else:
-            # As in `Tally.count`: one call less for each request.
+            # As in `OperationStats.count`: one call less for each request.
             tally.prompt += 1
             if tally.prompt >= tally.next_timed:
                 tally.time(self.began)
         self.done(answer)
 
 
-class Counting:
+class ResponseCounter:
     """Counts the answer to a request that is not one call."""
 
     __slots__ = ("began", "done", "tally")
 
-    def __init__(self, done: DoneCallback, tally: Tally, began: float) -> None:
+    def __init__(self, done: DoneCallback, tally: OperationStats, began: float) -> None:
         self.done = done
         self.tally = tally
         self.began = began

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from struct import Struct
 
 from cluster.gate.refusals import malformed
-from cluster.routing.kept_cursors import NODE_BITS, KeptCursors, Place
+from cluster.routing.cursor_cache import NODE_BITS, CursorCache, ScanPosition
 from flo.wire.status import Refusal
 
 _KEY = b"k"
@@ -21,14 +21,14 @@ _EXPIRED = malformed("the scan cursor has expired: start the scan again")
 class ScanCursors:
     """Makes and resolves the cursors of one node."""
 
-    def __init__(self, kept: KeptCursors) -> None:
+    def __init__(self, kept: CursorCache) -> None:
         self._kept = kept
 
     def make(self, namespace: bytes, last_key: bytes, bytes_max: int) -> bytes:
         """A cursor of at most `bytes_max` bytes that continues after `last_key`."""
         if len(_KEY) + len(last_key) <= bytes_max:
             return _KEY + last_key
-        cursor = self._kept.make(Place(namespace, _ALL_PARTITIONS, last_key))
+        cursor = self._kept.make(ScanPosition(namespace, _ALL_PARTITIONS, last_key))
         number, node_id = divmod(cursor, 1 << NODE_BITS)
         return _NAME + _NAMED.pack(node_id, number)
 

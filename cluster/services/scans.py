@@ -16,12 +16,12 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from cluster.config.node import Limits
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import DoneCallback
     from cluster.routing.calls import Outcome
     from cluster.routing.dispatch import Dispatcher
     from cluster.services.scan_cursors import ScanCursors
-    from cluster.util.byte_budget import Room
+    from cluster.util.byte_budget import ByteBudget
 
 
 _LIMIT_DEFAULT = 100
@@ -57,7 +57,7 @@ class Scans:
         partition_count: int,
         cursors: ScanCursors,
         limits: Limits,
-        room: Room,
+        room: ByteBudget,
     ) -> None:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
@@ -65,7 +65,7 @@ class Scans:
         self._bytes_max = limits.scan_page_bytes_max
         self._room = room
 
-    def scan(self, ask: Ask, done: DoneCallback) -> None:
+    def scan(self, ask: ClientRequest, done: DoneCallback) -> None:
         """Answers with one page. While partitions return only expired keys, it asks them again, so
         only the last page may be empty."""
         body = cast(wire.KvScan, ask.body)
@@ -73,7 +73,7 @@ class Scans:
             body.namespace, body.cursor, lambda after: self._scan_after(ask, after, done), done
         )
 
-    def _scan_after(self, ask: Ask, after: bytes, done: DoneCallback) -> None:
+    def _scan_after(self, ask: ClientRequest, after: bytes, done: DoneCallback) -> None:
         body = cast(wire.KvScan, ask.body)
         limit = body.limit or _LIMIT_DEFAULT
         bytes_max = min(self._bytes_max, ask.asker.answer_bytes_max)
@@ -104,7 +104,7 @@ class Scans:
 
         ask_on()
 
-    def _ask_all(self, ask: Ask, after: bytes, limit: int, gather: Gather) -> None:
+    def _ask_all(self, ask: ClientRequest, after: bytes, limit: int, gather: Gather) -> None:
         body = cast(wire.KvScan, ask.body)
         args = (body.namespace, body.prefix, after, limit, self._bytes_max, body.keys_only)
         large = _LargeValues(gather)

@@ -8,8 +8,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.gate.ask import Ask, Asker
-from cluster.services.multi_step import Performance, ask
+from cluster.gate.request import ClientRequest, ProtocolLimits
+from cluster.services.multi_step import MultiStepExecution, ask
 from cluster.storage.sealed_files import DataDirectoryError
 from flo.wire.messages.core import Done, Ping
 from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead, SystemRows
@@ -43,15 +43,15 @@ class SecretCalls:
         self._is_wrapping = False
         self._wrap_at = 0.0
 
-    def seal(self, asked: Ask, done: DoneCallback) -> None:
+    def seal(self, asked: ClientRequest, done: DoneCallback) -> None:
         self.wrap_retired()
         script = self._seal(cast(SecretSeal, asked.body))
-        Performance(self._relay, asked, self._timeout_s, done).begin(script)
+        MultiStepExecution(self._relay, asked, self._timeout_s, done).begin(script)
 
-    def open(self, asked: Ask, done: DoneCallback) -> None:
+    def open(self, asked: ClientRequest, done: DoneCallback) -> None:
         self.wrap_retired()
         script = self._open(cast(SecretOpen, asked.body))
-        Performance(self._relay, asked, self._timeout_s, done).begin(script)
+        MultiStepExecution(self._relay, asked, self._timeout_s, done).begin(script)
 
     def wrap_retired(self) -> None:
         """Moves retired keys from the node's file to the partitions; call it until that is done.
@@ -62,8 +62,10 @@ class SecretCalls:
             return
         if self._relay.clock.monotonic() >= self._wrap_at:
             self._is_wrapping = True
-            nobody = Ask(Ping(), None, Asker())
-            Performance(self._relay, nobody, self._timeout_s, self._wrapped).begin(self._wrap())
+            nobody = ClientRequest(Ping(), None, ProtocolLimits())
+            MultiStepExecution(self._relay, nobody, self._timeout_s, self._wrapped).begin(
+                self._wrap()
+            )
 
     def _seal(self, body: SecretSeal) -> Script[Answer]:
         unstored = self._keyring.for_legacy_nodes

@@ -14,7 +14,7 @@ from cluster.partition.transactions import (
     TXN_ROLLBACK,
     partition_of_id,
 )
-from cluster.primitives.operation import Placed, to_answer
+from cluster.primitives.operation import NamespacedRequest, to_answer
 from cluster.primitives.runs.delivery import refuse_posts, to_posts
 from cluster.primitives.transaction.operations import to_committed
 from cluster.routing.calls import answering
@@ -28,14 +28,14 @@ from flo.wire.status import Refusal
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import DoneCallback, Operation
     from cluster.primitives.view import Result
     from cluster.routing.calls import Outcome
     from cluster.routing.dispatch import Dispatcher
 
 
-class _Ending(Placed, Protocol):
+class _EndRequest(NamespacedRequest, Protocol):
     """A request that ends a transaction."""
 
     @property
@@ -49,7 +49,7 @@ class TransactionCalls:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
 
-    def begin(self, ask: Ask, done: DoneCallback) -> None:
+    def begin(self, ask: ClientRequest, done: DoneCallback) -> None:
         body = cast("TxnBegin", ask.body)
         routed = body.namespace + b"\x00" + body.routing_key
         pinned = int.from_bytes(blake2b(routed, digest_size=8).digest(), "little")
@@ -61,7 +61,7 @@ class TransactionCalls:
         args = (body.namespace, pinned)
         self._call(ask, partition, TXN_BEGIN, args, answering(begun, done))
 
-    def commit(self, ask: Ask, done: DoneCallback) -> None:
+    def commit(self, ask: ClientRequest, done: DoneCallback) -> None:
         body = ask.body
         posts = body.posts if isinstance(body, TxnCommitPosts) else ()
         refusal = refuse_posts(posts)
@@ -71,12 +71,14 @@ class TransactionCalls:
         else:
             done(refusal)
 
-    def rollback(self, ask: Ask, done: DoneCallback) -> None:
+    def rollback(self, ask: ClientRequest, done: DoneCallback) -> None:
         self._end(ask, TXN_ROLLBACK, answering(lambda _: wire.Done(), done))
 
-    def operate(self, ask: Ask, operation: Operation, txn: int, done: DoneCallback) -> None:
+    def operate(
+        self, ask: ClientRequest, operation: Operation, txn: int, done: DoneCallback
+    ) -> None:
         """Runs an operation inside a transaction."""
-        body = cast("Placed", ask.body)
+        body = cast("NamespacedRequest", ask.body)
         name = operation.name(body)
         partition = partition_of(body.namespace, name, self._partition_count)
         if partition != partition_of_id(txn):
@@ -100,12 +102,12 @@ class TransactionCalls:
 
     def _end(
         self,
-        ask: Ask,
+        ask: ClientRequest,
         code: int,
         finished: Callable[[Outcome], None],
         more: tuple[object, ...] = (),
     ) -> None:
-        body = cast("_Ending", ask.body)
+        body = cast("_EndRequest", ask.body)
         partition = partition_of_id(body.txn)
         if partition >= self._partition_count:
             finished(refusals.no_such_transaction(body.txn))
@@ -114,7 +116,7 @@ class TransactionCalls:
 
     def _call(
         self,
-        ask: Ask,
+        ask: ClientRequest,
         partition: int,
         code: int,
         args: tuple[object, ...],

@@ -36,7 +36,7 @@ _LAYOUTS: Final[list[Layout]] = [
 """A report: its kind, the partition, the log entry that it includes, and its rows."""
 
 
-class _Watch:
+class _ReplicaUsage:
     """What has been read of one replica, and reported."""
 
     def __init__(self) -> None:
@@ -63,7 +63,7 @@ class UsageReports:
         self._partitions = partitions
         self._calls = calls
         self._dispatcher = dispatcher
-        self._watches: dict[int, _Watch] = {}
+        self._watches: dict[int, _ReplicaUsage] = {}
         self._heard: dict[tuple[int, int], tuple[int, float]] = {}
         """By kind and partition: the index and time of the latest report."""
         calls.serve[USAGE] = self._receive
@@ -73,7 +73,7 @@ class UsageReports:
         for number, partition in self._partitions.items():
             quotas = partition.replica.quotas
             if number not in self._watches and (quotas.namespaces or quotas.queues):
-                self._watches[number] = _Watch()
+                self._watches[number] = _ReplicaUsage()
             if number in self._watches and partition.serves and not partition.is_changing:
                 self._look(partition, self._watches[number], now)
         for number in list(self._usage.full_queues):
@@ -81,7 +81,7 @@ class UsageReports:
             if now > self._heard[_OF_QUEUES, number][1] + 5 * _REPEAT_S:
                 del self._usage.full_queues[number]
 
-    def _look(self, partition: Partition, watch: _Watch, now: float) -> None:
+    def _look(self, partition: Partition, watch: _ReplicaUsage, now: float) -> None:
         replica, leads = partition.replica, partition.group.is_ready
         if partition.partition_id in self._usage.hurried:
             self._usage.hurried.remove(partition.partition_id)
@@ -105,7 +105,7 @@ class UsageReports:
             watch.mark_at = now + _MARK_S
             self._mark(partition, watch)
 
-    def _look_at_queues(self, partition: Partition, watch: _Watch) -> None:
+    def _look_at_queues(self, partition: Partition, watch: _ReplicaUsage) -> None:
         replica = partition.replica
         if not watch.unread:
             if watch.index == replica.applied_index:
@@ -117,7 +117,7 @@ class UsageReports:
         if not watch.unread:
             self._report(partition, watch, _OF_QUEUES, watch.index, watch.full)
 
-    def _mark(self, partition: Partition, watch: _Watch) -> None:
+    def _mark(self, partition: Partition, watch: _ReplicaUsage) -> None:
         """Stores changed verdicts in the state, for the time after a restart."""
 
         def answered(_outcome: object) -> None:
@@ -132,7 +132,7 @@ class UsageReports:
                 self._dispatcher.write(partition.partition_id, NAMESPACE_MARK, args, None, answered)
 
     def _report(
-        self, partition: Partition, watch: _Watch, kind: int, index: int, rows: list[Any]
+        self, partition: Partition, watch: _ReplicaUsage, kind: int, index: int, rows: list[Any]
     ) -> None:
         before = watch.reports[kind][3] if kind in watch.reports else []
         report = watch.reports[kind] = (kind, partition.partition_id, index, rows)
@@ -157,7 +157,9 @@ class UsageReports:
             self._usage.full_queues.pop(number, None)
 
 
-def _read_queues(watch: _Watch, limits: dict[bytes, tuple[int, int]], txn: ReadTransaction) -> None:
+def _read_queues(
+    watch: _ReplicaUsage, limits: dict[bytes, tuple[int, int]], txn: ReadTransaction
+) -> None:
     for _ in range(min(len(watch.unread), _QUEUES_PER_TICK)):
         full = watch.unread.pop()
         queue, (messages, nbytes) = read_object(txn, full, decode_queue), limits.get(full, (0, 0))

@@ -36,7 +36,7 @@ from flo.wire.status import Reason, Refusal
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.primitives.view import Result
     from cluster.routing.dispatch import Dispatcher
@@ -56,26 +56,26 @@ Name: TypeAlias = tuple[bytes, bytes]
 """A namespace, and the id of a worker."""
 
 
-class Known(NamedTuple):
+class WorkerRecord(NamedTuple):
     """The value of a worker's key, as msgpack. The stored state is `ACTIVE` or `DRAINING`."""
 
     entry: WorkerEntry
     labels: tuple[bytes, ...]
 
 
-_KNOWN: Final = shapes.Answer(Known, entry=shapes.Answer(WorkerEntry))
+_KNOWN: Final = shapes.Answer(WorkerRecord, entry=shapes.Answer(WorkerEntry))
 
 
 class WorkerCalls:
     def __init__(self, relay: Relay, dispatcher: Dispatcher) -> None:
         self._relay = relay
         self._dispatcher = dispatcher
-        self._memory: dict[Name, Known | None] = {}
+        self._memory: dict[Name, WorkerRecord | None] = {}
         self._counts: dict[Name, tuple[int, int]] = {}
         """Completed and failed tasks that are not stored yet."""
         self._forget_at = 0.0
 
-    def register(self, ask: Ask, done: DoneCallback) -> None:
+    def register(self, ask: ClientRequest, done: DoneCallback) -> None:
         body = cast(WorkerRegister, ask.body)
         now_ms = self._relay.clock.wall_ms()
         entry = WorkerEntry(
@@ -93,15 +93,15 @@ class WorkerCalls:
             body.metadata,
         )
         name = (body.namespace, body.worker)
-        put = self._put(name, Known(entry, offered_labels(body.metadata)), None)
+        put = self._put(name, WorkerRecord(entry, offered_labels(body.metadata)), None)
         self._commit(name, (put,), ask.context, partial(_accept, done))
 
-    def deregister(self, ask: Ask, done: DoneCallback) -> None:
+    def deregister(self, ask: ClientRequest, done: DoneCallback) -> None:
         body = cast(WorkerDeregister, ask.body)
         delete = KvDelete(system_namespace(body.namespace), _PREFIX + body.worker)
         self._commit((body.namespace, body.worker), (delete,), ask.context, partial(_accept, done))
 
-    def heartbeat(self, ask: Ask, done: DoneCallback) -> None:
+    def heartbeat(self, ask: ClientRequest, done: DoneCallback) -> None:
         body = cast(WorkerHeartbeat, ask.body)
         name = (body.namespace, body.worker)
 
@@ -120,18 +120,18 @@ class WorkerCalls:
 
         self._change(name, beat, ask.context, changed)
 
-    def drain(self, ask: Ask, done: DoneCallback) -> None:
+    def drain(self, ask: ClientRequest, done: DoneCallback) -> None:
         body = cast(WorkerDrain, ask.body)
         self._change((body.namespace, body.worker), _drained, ask.context, partial(_accept, done))
 
-    def page(self, ask: Ask, done: DoneCallback) -> None:
+    def page(self, ask: ClientRequest, done: DoneCallback) -> None:
         body = cast(WorkerList, ask.body)
         namespace = system_namespace(body.namespace)
         partition = partition_of(namespace, _PREFIX, self._relay.partition_count)
         args = (namespace, _PREFIX, _PREFIX + body.cursor, body.limit, _PAGE_BYTES, False)
         self._dispatcher.read(partition, SCAN, args, ask.context, answering(self._page, done))
 
-    def look_up(self, name: Name, found: Callable[[Known | None], None]) -> None:
+    def look_up(self, name: Name, found: Callable[[WorkerRecord | None], None]) -> None:
         """Finds a worker as it was at most a second ago. While its partition does not answer, any
         replica does, so that work in other partitions goes on."""
         if name in self._memory:
@@ -203,7 +203,7 @@ class WorkerCalls:
             if isinstance(answer, Value):
                 known = _known(answer.value)
                 entry = change(known.entry)
-                put = self._put(name, Known(entry, known.labels), answer.version)
+                put = self._put(name, WorkerRecord(entry, known.labels), answer.version)
                 self._commit(name, (put,), context, partial(written, entry.state))
             elif isinstance(answer, Refusal) and answer.reason is Reason.NOT_FOUND:
                 done(refusals.no_such_worker(name[1]))
@@ -215,7 +215,7 @@ class WorkerCalls:
     def _get(self, name: Name, context: CallContext | None, done: DoneCallback) -> None:
         self._relay.send(KvGet(system_namespace(name[0]), _PREFIX + name[1]), context, done)
 
-    def _put(self, name: Name, known: Known, version: int | None) -> KvPut:
+    def _put(self, name: Name, known: WorkerRecord, version: int | None) -> KvPut:
         ttl_ms = max(1, known.entry.heartbeat_ms + KEPT_MS - self._relay.clock.wall_ms())
         namespace, key = system_namespace(name[0]), _PREFIX + name[1]
         return KvPut(namespace, key, shapes.pack(known), ttl_ms, cas=version)
@@ -239,8 +239,8 @@ class WorkerCalls:
         self._relay.send(commit, without_session(context), committed)
 
 
-def _known(value: bytes) -> Known:
-    return cast(Known, _KNOWN.read(shapes.unpack(value), "a worker"))
+def _known(value: bytes) -> WorkerRecord:
+    return cast(WorkerRecord, _KNOWN.read(shapes.unpack(value), "a worker"))
 
 
 def _drained(entry: WorkerEntry) -> WorkerEntry:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.grants import OWN
-from cluster.services.multi_step import Performance, ask, refusing
+from cluster.services.multi_step import MultiStepExecution, ask, refusing
 from cluster.services.workflow_lists import RunListing, history, list_definitions
 from cluster.services.workflow_lookup import (
     bad_request,
@@ -49,11 +49,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from cluster.gate.ask import Ask
     from cluster.gate.callers import Caller
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.services.multi_step import Script
-    from cluster.services.relay import Blocked, Relay
+    from cluster.services.relay import BlockingRequest, Relay
     from flo.wire.messages.core import Body
 
 _DEPLOYMENTS: Final = (wire.WorkflowCreate, wire.WorkflowDisable, wire.WorkflowEnable)
@@ -69,7 +69,7 @@ class WorkflowCalls:
         self._relay = relay
         self._timeout_s = timeout_s
         self._rng = rng
-        self._scripts: dict[type[Body], Callable[[Performance, Any], Script[Answer]]] = {
+        self._scripts: dict[type[Body], Callable[[MultiStepExecution, Any], Script[Answer]]] = {
             wire.WorkflowCreate: self._create,
             wire.WorkflowDisable: self._switch,
             wire.WorkflowEnable: self._switch,
@@ -83,17 +83,19 @@ class WorkflowCalls:
             wire.WorkflowListDefinitions: lambda _, body: list_definitions(relay, body),
         }
 
-    def handlers(self) -> dict[type[Body], Callable[[Ask, DoneCallback], Blocked | None]]:
+    def handlers(
+        self,
+    ) -> dict[type[Body], Callable[[ClientRequest, DoneCallback], BlockingRequest | None]]:
         """By the type of the request."""
         return dict.fromkeys(self._scripts, self._serve)
 
-    def _serve(self, asked: Ask, done: DoneCallback) -> Blocked | None:
-        performance = Performance(self._relay, asked, self._timeout_s, done)
+    def _serve(self, asked: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
+        performance = MultiStepExecution(self._relay, asked, self._timeout_s, done)
         kind = type(asked.body)
         performance.begin(self._scripts[kind](performance, asked.body))
         return performance if kind in _DEPLOYMENTS and not performance.has_ended else None
 
-    def _create(self, performance: Performance, body: wire.WorkflowCreate) -> Script[Answer]:
+    def _create(self, performance: MultiStepExecution, body: wire.WorkflowCreate) -> Script[Answer]:
         deployment = Deployment(int(Verb.CREATE), body.workflow, body.source)
         yield from self._permit(performance.asked.caller, body)
         yield from self._deploy(performance, body.namespace, deployment)
@@ -113,7 +115,7 @@ class WorkflowCalls:
         return self._relay.slot_of(namespace, DEPLOY)
 
     def _switch(
-        self, performance: Performance, body: wire.WorkflowDisable | wire.WorkflowEnable
+        self, performance: MultiStepExecution, body: wire.WorkflowDisable | wire.WorkflowEnable
     ) -> Script[Answer]:
         namespace, workflow = body.namespace, body.workflow
         slot = self._relay.slot_of(namespace, function_name(workflow))
@@ -123,7 +125,7 @@ class WorkflowCalls:
         return Done()
 
     def _deploy(
-        self, performance: Performance, namespace: bytes, deployment: Deployment
+        self, performance: MultiStepExecution, namespace: bytes, deployment: Deployment
     ) -> Script[None]:
         slot, mode = self._slot_of(namespace), int(Define.IF_ABSENT)
         run = new_id(slot, self._relay.clock.wall_ms(), self._rng.getrandbits(64))
@@ -158,7 +160,9 @@ def _check_end(workflow: bytes, end: RunEnd) -> None:
         raise refusing(Refusal(Reason.UNCLASSIFIED, Ran.UNKNOWN, message))
 
 
-def _get_definition(performance: Performance, body: wire.WorkflowGetDefinition) -> Script[Answer]:
+def _get_definition(
+    performance: MultiStepExecution, body: wire.WorkflowGetDefinition
+) -> Script[Answer]:
     namespace, workflow = body.namespace, body.workflow
     slot = performance.relay.slot_of(namespace, function_name(workflow))
     function = yield from find_workflow(namespace, slot, workflow)
@@ -169,7 +173,7 @@ def _get_definition(performance: Performance, body: wire.WorkflowGetDefinition) 
     return wire.WorkflowText(row.value)
 
 
-def _status(performance: Performance, body: wire.WorkflowStatus) -> Script[Answer]:
+def _status(performance: MultiStepExecution, body: wire.WorkflowStatus) -> Script[Answer]:
     details = yield from find_run(performance.relay, body.namespace, body.run, whole=True)
     run, summary = run_of(details), details.summary
     assert summary is not None
@@ -183,7 +187,7 @@ def _status(performance: Performance, body: wire.WorkflowStatus) -> Script[Answe
     return run if len(run.input) + len(run.output or b"") <= room else run._replace(output=None)
 
 
-def _signal(performance: Performance, body: wire.WorkflowSignal) -> Script[Answer]:
+def _signal(performance: MultiStepExecution, body: wire.WorkflowSignal) -> Script[Answer]:
     details = yield from find_run(performance.relay, body.namespace, body.run, whole=False)
     assert details.summary is not None
     # A session belongs to a partition, which the client can only know from an id.
@@ -196,7 +200,7 @@ def _signal(performance: Performance, body: wire.WorkflowSignal) -> Script[Answe
     return answer
 
 
-def _cancel(performance: Performance, body: wire.WorkflowCancel) -> Script[Answer]:
+def _cancel(performance: MultiStepExecution, body: wire.WorkflowCancel) -> Script[Answer]:
     details = yield from find_run(performance.relay, body.namespace, body.run, whole=False)
     assert details.summary is not None
     reason = body.reason or b"cancelled by user"

@@ -36,7 +36,7 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Answer
-    from cluster.services.multi_step import Performance, Script
+    from cluster.services.multi_step import MultiStepExecution, Script
     from cluster.services.relay import Relay
 
 _CURSOR: Final = b"@at."
@@ -120,7 +120,7 @@ def _bad_cursor() -> ProtocolError:
 class RunListing:
     """Merges the runs of partitions by their times. Its cursor has a place in each of them."""
 
-    def __init__(self, performance: Performance, body: WorkflowListRuns) -> None:
+    def __init__(self, performance: MultiStepExecution, body: WorkflowListRuns) -> None:
         self._performance = performance
         self._body = body
         self._count = performance.relay.partition_count

@@ -20,7 +20,7 @@ from cluster.services.workflow_lookup import (
 from flo.wire.errors import ProtocolError, refused
 from flo.wire.messages.engine import SystemChange, SystemCommit
 from flo.wire.messages.engine_terms import NAME_MARK, name_key
-from flo.wire.messages.run import Expected, Post, RunOrder, RunStart
+from flo.wire.messages.run import ExpectedVersion, Post, RunOrder, RunStart
 from flo.wire.messages.run_ids import ID_BYTES, derived_id, format_id, new_id
 from flo.wire.messages.workflow import OWN_KEY, WorkflowStart, WorkflowText
 from flo.wire.messages.workflow_terms import function_name
@@ -72,7 +72,7 @@ def start(relay: Relay, body: WorkflowStart, chance: int) -> Script[Answer]:
     if known is None:
         if defined.rules.disabled:
             raise _disabled(workflow)
-        known = yield from _Naming(relay, body, request, has_key=has_key).start()
+        known = yield from _NamedStart(relay, body, request, has_key=has_key).start()
     return WorkflowText(known)
 
 
@@ -103,7 +103,7 @@ def _refusal_of(workflow: bytes, refusal: Refusal) -> ProtocolError:
     return _disabled(workflow) if is_disabled else refusing(refusal)
 
 
-class _Naming:
+class _NamedStart:
     """Starts a run under a name. The name's key holds the id, a time and the function."""
 
     def __init__(
@@ -172,7 +172,7 @@ class _Naming:
         return (self._cancel(run),)
 
     def _commit(self, version: int, value: bytes | None, posts: tuple[Post, ...]) -> SystemCommit:
-        expected, writes = (Expected(self._key, version),), (SystemChange(self._key, value),)
+        expected, writes = (ExpectedVersion(self._key, version),), (SystemChange(self._key, value),)
         return SystemCommit(self._request.namespace, self._slot, expected, writes, posts)
 
     def _cancel(self, run: bytes) -> RunOrder:

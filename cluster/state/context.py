@@ -8,9 +8,9 @@ from cluster.levels import FIRST
 from cluster.state.freeze import Freeze
 from cluster.state.garbage import Garbage
 from cluster.state.recent import RecentChanges
-from cluster.state.rests import Rests
 from cluster.state.sessions import Sessions
 from cluster.state.timers import Timers
+from cluster.state.yield_points import YieldPoints
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -62,7 +62,7 @@ class BaseContext:
         self.last_id = 0
         self.recent = RecentChanges()
         """The latest changes of keys. They are not part of the state either."""
-        self.rests = Rests()
+        self.rests = YieldPoints()
         """Where long commands count their steps."""
         self.touched: dict[bytes, int] = {}
         self.listening = False

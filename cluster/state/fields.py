@@ -58,7 +58,7 @@ class ListOf(NamedTuple):
         return len(items) <= self.most and all(is_row(item, self.fields) for item in items)
 
 
-class Each(NamedTuple):
+class SequenceOf(NamedTuple):
     """A list or tuple of at most `most` values that `field` allows."""
 
     field: Field

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias
 
 from cluster.state.checksum import seal, unseal
-from cluster.state.rests import NO_RESTS, Rests
 from cluster.state.store import Table
+from cluster.state.yield_points import NO_RESTS, YieldPoints
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -55,7 +55,7 @@ class Garbage:
         txn.put(Table.GARBAGE, key, seal(key, last))
         self._any = True
 
-    def collect(self, txn: WriteTransaction, work: int = 0, rests: Rests = NO_RESTS) -> None:
+    def collect(self, txn: WriteTransaction, work: int = 0, rests: YieldPoints = NO_RESTS) -> None:
         """Deletes garbage, including rows of the GARBAGE table, in an entry whose commands touched
         about `work` rows."""
         room = ROWS_PER_ENTRY + ROWS_PER_ROW * work

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.state.checksum import seal
 from cluster.state.packing import pack
-from cluster.state.rests import NO_RESTS, PART, Rests, sort_resting
 from cluster.state.store import KEY_BYTES_MAX, Table, WriteTransaction
+from cluster.state.yield_points import NO_RESTS, PART, YieldPoints, sort_resting
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -40,7 +40,7 @@ _bisect_left: Final = bisect_left
 _insort: Final = insort
 
 
-class LateRows(Protocol):
+class DeferredRows(Protocol):
     """New rows that their owner keeps decoded, since most are deleted before anybody reads them."""
 
     __slots__ = ()
@@ -74,7 +74,7 @@ class _Changes:
         deleted again, no trace is left."""
         self.drafts: dict[bytes, tuple[object, ...]] = {}
         """The fields of the rows that are `_DRAFTED` in `old`."""
-        self.late: list[LateRows] | None = None
+        self.late: list[DeferredRows] | None = None
         """Who may have further rows; see `Overlay.insert_later`."""
         self.keys: list[bytes] | None = None
         """Sorted keys of all rows here; created by the first scan."""
@@ -89,14 +89,14 @@ class _Changes:
         """From `gap_start` on, there is no unchanged row below before this one; None: none at all.
         So a scan of rows that come and go in memory does not ask the store each time."""
 
-    def sorted_keys(self, rests: Rests) -> list[bytes]:
+    def sorted_keys(self, rests: YieldPoints) -> list[bytes]:
         self.unscanned = 0
         keys = self.keys
         if keys is None:
             keys = self.keys = self.list_keys(rests)
         return keys
 
-    def list_keys(self, rests: Rests) -> list[bytes]:
+    def list_keys(self, rests: YieldPoints) -> list[bytes]:
         keys = [key for key, value in self.old.items() if value is not None]
         keys.extend(self.new)
         if len(keys) > MANY_ROWS:
@@ -148,7 +148,7 @@ class Overlay(WriteTransaction):
 
     __slots__ = ("_below", "_rests", "_tables", "long_keys", "nbytes")
 
-    def __init__(self, below: ReadTransaction, rests: Rests = NO_RESTS) -> None:
+    def __init__(self, below: ReadTransaction, rests: YieldPoints = NO_RESTS) -> None:
         self._rests = rests
         self.begin_anew(below)
 
@@ -166,13 +166,13 @@ class Overlay(WriteTransaction):
         return self._below
 
     def changed(self, table: Table) -> list[bytes]:
-        """The keys of the written and deleted rows of a table without `LateRows`."""
+        """The keys of the written and deleted rows of a table without `DeferredRows`."""
         changes = self._changes_of(table)
         if changes is None:
             return []
         return list(changes.old) + [key for key in changes.new if key not in changes.old]
 
-    def copy(self, rests: Rests = NO_RESTS) -> Overlay:
+    def copy(self, rests: YieldPoints = NO_RESTS) -> Overlay:
         """The same content, which later changes of this one do not reach."""
         copy = Overlay(self._below, rests)
         for number, changes in enumerate(self._tables):
@@ -259,7 +259,7 @@ class Overlay(WriteTransaction):
             return None
         return changes.drafts[key]
 
-    def insert_later(self, rows: LateRows, tables: tuple[Table, ...]) -> None:
+    def insert_later(self, rows: DeferredRows, tables: tuple[Table, ...]) -> None:
         """Has `rows` written before anybody could miss them in these tables: at a scan, a `get`
         that finds nothing, a copy or `write_to`. Only their owner changes or deletes one without
         reading it."""
@@ -271,7 +271,7 @@ class Overlay(WriteTransaction):
                 changes.late.append(rows)
 
     def write_late(self) -> None:
-        """Writes all `LateRows` now."""
+        """Writes all `DeferredRows` now."""
         for changes in self._tables:
             if changes is not None:
                 self._write_late(changes)
@@ -313,7 +313,7 @@ class Overlay(WriteTransaction):
             changes.old[key] = None
             self.nbytes += len(key) + _ROW_BYTES
 
-    def write_to(self, txn: WriteTransaction, rests: Rests = NO_RESTS) -> None:
+    def write_to(self, txn: WriteTransaction, rests: YieldPoints = NO_RESTS) -> None:
         """Applies the changes to `txn`. Raises `StoreFull`."""
         for full in self.long_keys:
             note_long_key(txn, full)
@@ -340,7 +340,7 @@ class Overlay(WriteTransaction):
                 found += [(_TABLES[number], key) for key in [*changes.old, *changes.new]]
         return found
 
-    def release(self, rests: Rests) -> None:
+    def release(self, rests: YieldPoints) -> None:
         """Frees many changes step by step; `begin_anew` must follow."""
         for changes in self._tables:
             if changes is not None:

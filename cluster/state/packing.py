@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgpack  # type: ignore[import-untyped]  # it ships no type information
 
-from cluster.state.rests import PART, Rests
+from cluster.state.yield_points import PART, YieldPoints
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,7 +32,7 @@ def unpack(packed: bytes) -> object:
     return _unpackb(packed, use_list=False, strict_map_key=False)
 
 
-def unpack_arrays(packed: bytes, most: int, rests: Rests) -> tuple[tuple[object, ...], ...]:
+def unpack_arrays(packed: bytes, most: int, rests: YieldPoints) -> tuple[tuple[object, ...], ...]:
     """As `unpack`, but with rests, for an array of at most so many arrays. Raises ValueError for
     anything else."""
     unpacker: Any = msgpack.Unpacker(

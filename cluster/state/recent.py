@@ -13,12 +13,12 @@ MOVED: Final = b"w"
 """The topic that wakes all watching calls after every few thousand changes: if they did not look,
 they would fall behind what is remembered."""
 CHANGES_MAX: Final = 8192
-"""Changes that a `Recent` remembers."""
+"""Changes that a `ChangeBuffer` remembers."""
 _LONG_BYTES: Final = 256
 """A key of so many bytes counts several times, which limits the memory too."""
 
 
-class Recent:
+class ChangeBuffer:
     """The latest changes of one kind: keys that were written, or keys that are gone."""
 
     __slots__ = ("_begun", "_changes", "_most", "_seen")
@@ -41,9 +41,9 @@ class Recent:
             for _ in range(len(full) // _LONG_BYTES):
                 self._changes.append((revision, full))
 
-    def until(self, revision: int) -> Recent:
+    def until(self, revision: int) -> ChangeBuffer:
         """A copy without the changes after `revision`."""
-        copy = Recent(self._most, min(self.floor, revision))
+        copy = ChangeBuffer(self._most, min(self.floor, revision))
         copy._changes.extend([each for each in self._changes if each[0] <= revision])
         copy._seen = min(self._seen, revision)
         return copy
@@ -77,8 +77,8 @@ class RecentChanges:
 
     def begin(self, revision: int) -> None:
         """Forgets everything; changes after `revision` follow."""
-        self.written = Recent(revision=revision)
-        self.gone = Recent(revision=revision)
+        self.written = ChangeBuffer(revision=revision)
+        self.gone = ChangeBuffer(revision=revision)
         """Deleted and expired keys. They are apart, since the state cannot tell them later."""
         self.last = revision
         """The revision of the latest change."""

@@ -75,7 +75,8 @@ class Timers:
             self._earliest_ms = at_ms
 
     def expect(self, at_ms: int) -> None:
-        """Notes the time of a timer whose row `insert_timer` writes later, as one of `LateRows`."""
+        """Notes the time of a timer whose row `insert_timer` writes later, as one of
+        `DeferredRows`."""
         if at_ms < self._earliest_ms:
             self._earliest_ms = at_ms
 

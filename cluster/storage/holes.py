@@ -25,7 +25,7 @@ _RUN_PAGES_MAX: Final = 2048
 _LIBC: Final = ctypes.CDLL(None, use_errno=True) if IS_LINUX else None
 
 
-class Holes:
+class HolePuncher:
     """Those of one state. Use it between commits, in their thread."""
 
     def __init__(self, tables: Tables, file: Path) -> None:

@@ -22,7 +22,7 @@ from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.checkpoints import LmdbCheckpoints
 from cluster.storage.files import DiskFailed, SyncFailed, sync_path
-from cluster.storage.holes import Holes
+from cluster.storage.holes import HolePuncher
 from cluster.storage.lmdb_errors import (
     DAMAGE,
     access_error,
@@ -33,7 +33,7 @@ from cluster.storage.lmdb_errors import (
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
 from cluster.storage.pinned_state import PinnedState
 from cluster.storage.start_check import check_pages
-from cluster.storage.trust import Trust, needs_full_check, outside_lmdb, set_full_check
+from cluster.storage.trust import IntegrityMarkers, needs_full_check, outside_lmdb, set_full_check
 from cluster.util.address_space import MORE_ADDRESS_SPACE, map_bytes_for
 from cluster.util.read_ahead import ReadAhead
 from flo._util.system import IS_LINUX
@@ -196,7 +196,7 @@ class LmdbStore:
         self._sync_lock = Lock()
         self._sync_error: Exception | None = None
         self._live_bytes: int | None = None
-        self._trust = Trust(self.path, boot_id)
+        self._trust = IntegrityMarkers(self.path, boot_id)
         self._trust.prepare(source, begin_anew, moves_source=moves_source)
         self.lacked_boot_id = self._trust.lacked_boot_id
         file_bytes = self._file.stat().st_size if self._file.exists() else 0
@@ -232,7 +232,7 @@ class LmdbStore:
             raise
         self._reader: _Reader | None = None
         self._pinned: list[PinnedState] = []
-        self.holes = Holes(self._tables, self._file)
+        self.holes = HolePuncher(self._tables, self._file)
 
     def pin(self) -> PinnedState:
         """The last commit, for other threads. It is closed with the store at the latest."""

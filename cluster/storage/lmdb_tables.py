@@ -11,7 +11,7 @@ import lmdb
 from cluster.state.store import FileTransaction, StoredRows, Table, WriteTransaction
 from cluster.storage.lmdb_pages import PageFile, tree_of
 from cluster.storage.lmdb_trees import NAMES, PageRows, Walk
-from cluster.storage.verified_table import Known, VerifiedTable
+from cluster.storage.verified_table import VerificationState, VerifiedTable
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -28,7 +28,7 @@ class Tables:
 
     def __init__(self, env: lmdb.Environment) -> None:
         self.env = env
-        self.known = Known()
+        self.known = VerificationState()
         walk = self.walk(env.info()["last_txnid"])
         if walk is not None:
             walk.tables()  # Before LMDB reads them.
@@ -114,7 +114,7 @@ class LmdbReadTransaction(FileTransaction):
         return PageRows(walk, {name: tree_of(record) for name, record in self._txn.cursor()})
 
     def verified(self) -> WriteTransaction:
-        return _Verified(self)
+        return _VerifiedTransaction(self)
 
     def verified_table(self, table: Table) -> VerifiedTable | None:
         database = self._databases[table]
@@ -151,7 +151,7 @@ class LmdbWriteTransaction(LmdbReadTransaction):
         return cursor.set_key(key) and cursor.delete()
 
 
-class _Verified(WriteTransaction):
+class _VerifiedTransaction(WriteTransaction):
     """See `cluster.state.store.verified_reads`."""
 
     __slots__ = ("_opened", "_txn")

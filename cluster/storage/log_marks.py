@@ -32,7 +32,7 @@ _DIRECTORY_SLOT: Final = 1
 _FIRST_PEER_SLOT: Final = 2
 
 
-class Mark(NamedTuple):
+class SyncPosition(NamedTuple):
     """What a node has reported of its log, in batch numbers."""
 
     incarnation: bytes
@@ -43,7 +43,7 @@ class Mark(NamedTuple):
     last: int
 
 
-class LogMarks:
+class SyncPositions:
     """Without a `file` they are kept in memory. `location` differs in a copy of the file."""
 
     def __init__(self, file: File | None, location: int = 0) -> None:
@@ -61,12 +61,12 @@ class LogMarks:
         self._accepted_location: int = directory[1]
         self.reported_batch: int = directory[2]
         """Unless 0, a batch that a peer knows of, and that this directory has lost."""
-        self.peers: dict[bytes, Mark] = {}
+        self.peers: dict[bytes, SyncPosition] = {}
         self._slots: dict[bytes, int] = {}
         for slot in range(_FIRST_PEER_SLOT, len(data) // _SLOT_BYTES):
             incarnation, start_id, first, last = _unpack(data, slot)
             if incarnation:
-                self.peers[incarnation] = Mark(incarnation, start_id, first, last)
+                self.peers[incarnation] = SyncPosition(incarnation, start_id, first, last)
                 self._slots[incarnation] = slot
 
     @property
@@ -88,7 +88,7 @@ class LogMarks:
         self.reported_batch = batch
         self._write(_DIRECTORY_SLOT, b"", self._accepted_location, batch, 0)
 
-    def note_peer(self, mark: Mark) -> None:
+    def note_peer(self, mark: SyncPosition) -> None:
         """Beyond `PEERS_MAX`, it replaces the mark that has been unchanged for the longest time."""
         key = mark.incarnation
         if self.peers.pop(key, None) is None:
@@ -129,17 +129,17 @@ class LogMarks:
             logger.warning("cannot write %s, which detects lost entries: %s", MARKS_FILE, error)
 
 
-def open_marks(data_dir: Path) -> LogMarks:
+def open_marks(data_dir: Path) -> SyncPositions:
     """Creates the file if it is missing and the disk has space. Raises OSError."""
     try:
         descriptor = os.open(data_dir / MARKS_FILE, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
         if error.errno not in NO_SPACE:
             raise
-        return LogMarks(None)
+        return SyncPositions(None)
     try:
         inodes = f"{os.fstat(descriptor).st_ino} {data_dir.stat().st_ino}"
-        return LogMarks(DiskFile(descriptor), 1 + crc32(inodes.encode()))
+        return SyncPositions(DiskFile(descriptor), 1 + crc32(inodes.encode()))
     except OSError:
         os.close(descriptor)
         raise

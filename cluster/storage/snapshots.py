@@ -73,7 +73,7 @@ class Source(Protocol):
     def close(self) -> None: ...
 
 
-class Incoming(Protocol):
+class IncomingSnapshot(Protocol):
     """A snapshot that is being received, in order."""
 
     @property
@@ -125,7 +125,7 @@ class Snapshots(Protocol):
         """Opens the newest snapshot for sending. Raises OSError."""
         ...
 
-    def receive(self, info: SnapshotInfo) -> Incoming:
+    def receive(self, info: SnapshotInfo) -> IncomingSnapshot:
         """Starts to receive a snapshot. Raises OSError."""
         ...
 
@@ -316,7 +316,7 @@ class FileSource:
 
 
 class FileIncoming:
-    """See `Incoming`."""
+    """See `IncomingSnapshot`."""
 
     def __init__(self, snapshots: DiskSnapshots, path: Path, info: SnapshotInfo) -> None:
         self.info = info

@@ -121,7 +121,7 @@ def outside_lmdb(folder: Path) -> Generator[None]:
             mark.touch()
 
 
-class Trust:
+class IntegrityMarkers:
     """The files that tell whether the content of the directory is intact."""
 
     def __init__(self, path: Path, boot_id: str | None) -> None:

@@ -42,7 +42,7 @@ class DamagedRange(NamedTuple):
     why: str
 
 
-class Known:
+class VerificationState:
     """What the transactions of one store have in common."""
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ class VerifiedTable:
         table: Table,
         txn: ReadTransaction,
         new_cursor: Callable[[], lmdb.Cursor[bytes]],
-        known: Known,
+        known: VerificationState,
     ) -> None:
         self._table = table
         self._is_kv = table == Table.KV

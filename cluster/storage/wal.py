@@ -24,7 +24,7 @@ from cluster.storage.wal_writer import SegmentWriter
 if TYPE_CHECKING:
     from cluster.storage.files import File, Storage
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.log_marks import LogMarks
+    from cluster.storage.log_marks import SyncPositions
     from cluster.storage.wal_buffer import Batch
     from cluster.storage.wal_config import WalConfig
 
@@ -45,7 +45,7 @@ class Wal:
     """
 
     def __init__(
-        self, storage: Storage, config: WalConfig, where: str, marks: LogMarks | None = None
+        self, storage: Storage, config: WalConfig, where: str, marks: SyncPositions | None = None
     ) -> None:
         """Read the log in `storage`; use `open`."""
         self.holds_back = False
@@ -74,7 +74,7 @@ class Wal:
         config: WalConfig,
         *,
         where: str = "its directory",
-        marks: LogMarks | None = None,
+        marks: SyncPositions | None = None,
     ) -> Wal:
         """Open the log in `storage`, creating it if there is none. Blocks, as it reads the whole
         log.

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.storage.files import Storage
-    from cluster.storage.log_marks import LogMarks
+    from cluster.storage.log_marks import SyncPositions
     from cluster.storage.wal_config import WalConfig
     from cluster.storage.wal_format import BatchHeader, SegmentHeader
 
@@ -52,7 +52,7 @@ class Tail(NamedTuple):
 NO_TAIL = Tail(sequence=0, start=0, end=0, number=0, crc=0)
 
 
-class Recovered(NamedTuple):
+class RecoveryResult(NamedTuple):
     """The result of reading the log; `ends` has the end of the last batch of each segment in
     use."""
 
@@ -80,17 +80,17 @@ def list_segments(storage: Storage) -> list[int]:
     return sequences
 
 
-def recover(storage: Storage, replay: Replay) -> Recovered:
+def recover(storage: Storage, replay: Replay) -> RecoveryResult:
     """Pass every batch of the log to `replay`, in order; changes no file. Raises `WalDamaged`."""
     sequences = list_segments(storage)
     scan = _Scan(replay, oldest=sequences[0] if sequences else 1)
     for sequence in sequences:
         scan.segment(sequence, _read(storage, sequence))
     spares = [sequence for sequence in sequences if sequence > scan.tail.sequence]
-    return Recovered(scan.tail, scan.ends, spares, scan.torn, scan.is_cut)
+    return RecoveryResult(scan.tail, scan.ends, spares, scan.torn, scan.is_cut)
 
 
-def check_end(storage: Storage, recovered: Recovered, marks: LogMarks) -> None:
+def check_end(storage: Storage, recovered: RecoveryResult, marks: SyncPositions) -> None:
     """Raises `WalDamaged` if no crash explains where the log ends. A segment has its full size,
     durably, before its first batch, and a mark is written only after a sync."""
     tail, torn = recovered.tail, recovered.torn
@@ -117,7 +117,7 @@ def check_end(storage: Storage, recovered: Recovered, marks: LogMarks) -> None:
         raise WalDamaged(last, tail.end, reason)
 
 
-def trim_unused(storage: Storage, recovered: Recovered, config: WalConfig) -> None:
+def trim_unused(storage: Storage, recovered: RecoveryResult, config: WalConfig) -> None:
     """Frees the unwritten ends of oversized segments. On a small volume that an earlier release has
     filled, the states need this space before any segment can be released."""
     ends = {recovered.tail.sequence: recovered.tail.end} | dict.fromkeys(recovered.spares, 0)
@@ -128,7 +128,7 @@ def trim_unused(storage: Storage, recovered: Recovered, config: WalConfig) -> No
         file.close()
 
 
-def settle_tail(storage: Storage, recovered: Recovered, config: WalConfig) -> None:
+def settle_tail(storage: Storage, recovered: RecoveryResult, config: WalConfig) -> None:
     """Make the result of `recover` durable; call it before anything else is written.
 
     - The last batch is written and synced again. It may be in the page cache only: the process was

@@ -27,7 +27,7 @@ _LOOK_EVERY_S: Final = 0.1
 _RETRY_S: Final = 1.0
 
 
-class Checkpointing:
+class CheckpointScheduler:
     """Call `tick` often; it does not block. `checkpoints_of` returns None below the level."""
 
     def __init__(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from cluster.partition.stamps import Stamps
+    from cluster.partition.timestamps import LeaderTimestamps
     from cluster.raft.types import NodeId
     from cluster.util.clock import Clock
 
@@ -19,21 +19,21 @@ _CHECK_EVERY_S = 0.5
 _SAMPLES = 2
 
 
-class Led(Protocol):
+class GroupWithLeader(Protocol):
     """The part of `RaftGroup` that names the leader."""
 
     @property
     def leader(self) -> NodeId: ...
 
 
-class Timed(Protocol):
+class PartitionWithTime(Protocol):
     """The part of `Partition` that has a time."""
 
     @property
-    def group(self) -> Led: ...
+    def group(self) -> GroupWithLeader: ...
 
     @property
-    def stamps(self) -> Stamps: ...
+    def stamps(self) -> LeaderTimestamps: ...
 
 
 class TimeAhead(NamedTuple):
@@ -75,7 +75,11 @@ class ClockWatch:
     """
 
     def __init__(
-        self, node_id: NodeId, partitions: Mapping[int, Timed], clock: Clock, peers: PeerClocks
+        self,
+        node_id: NodeId,
+        partitions: Mapping[int, PartitionWithTime],
+        clock: Clock,
+        peers: PeerClocks,
     ) -> None:
         self.ahead: dict[int, TimeAhead] = {}
         """By partition."""

@@ -35,9 +35,9 @@ if TYPE_CHECKING:
 
     from cluster.partition.partition import Partition
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.snapshots import Copy, Incoming, SnapshotInfo
+    from cluster.storage.snapshots import Copy, IncomingSnapshot, SnapshotInfo
     from cluster.storage.wal import Wal
-    from cluster.upkeep.checkpointing import Checkpointing
+    from cluster.upkeep.checkpointing import CheckpointScheduler
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.snapshot")
@@ -104,7 +104,7 @@ class Compaction:
         wal: Wal,
         partitions: dict[int, Partition],
         host: ReplicaHost,
-        checkpointing: Checkpointing,
+        checkpointing: CheckpointScheduler,
         clock: Clock,
         executor: Executor,
         call_soon_threadsafe: Callable[[Callable[[], None]], object],
@@ -142,7 +142,7 @@ class Compaction:
         """Why partitions stopped that were rebuilt since the start, or are being rebuilt."""
         self._not_rebuilt: dict[int, Partition] = {}
         """Stopped replicas that no intact snapshot and log can rebuild."""
-        self._received: list[tuple[int, Incoming]] = []
+        self._received: list[tuple[int, IncomingSnapshot]] = []
         self._wanted: dict[int, int] = {}
         """By partition, an entry that a backup wants the snapshot to have."""
 
@@ -175,7 +175,7 @@ class Compaction:
         for _, incoming in self._received:
             incoming.discard()
 
-    def snapshot_received(self, partition: int, incoming: Incoming) -> None:
+    def snapshot_received(self, partition: int, incoming: IncomingSnapshot) -> None:
         """Queues a snapshot that was received completely, from the leader or for a repair."""
         self._received.append((partition, incoming))
 
@@ -420,7 +420,7 @@ class Compaction:
 
     # --- installing ---
 
-    def _publish_received(self, number: int, incoming: Incoming) -> None:
+    def _publish_received(self, number: int, incoming: IncomingSnapshot) -> None:
         partition = self._partitions[number]
         if awaits_copy(partition.broken):
             self._publish_repair(number, incoming)
@@ -443,7 +443,7 @@ class Compaction:
 
         self._run(incoming.publish, published, number, failed)
 
-    def _publish_repair(self, number: int, incoming: Incoming) -> None:
+    def _publish_repair(self, number: int, incoming: IncomingSnapshot) -> None:
         info, log = incoming.info, self._wal.group(number)
 
         def published(_: None) -> None:

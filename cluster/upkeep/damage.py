@@ -34,7 +34,7 @@ class BreakablePartition(Protocol):
     def broken(self) -> str | None: ...
 
 
-class Others(NamedTuple):
+class PeerCopies(NamedTuple):
     """What the other nodes have, of the partitions in which this one votes."""
 
     have_data: bool
@@ -50,7 +50,7 @@ class RepairAdvice:
         self,
         config: "NodeConfig",
         command: str,
-        others_of: "Callable[[NodeConfig], Others | None] | None" = None,
+        others_of: "Callable[[NodeConfig], PeerCopies | None] | None" = None,
         founding_options: dict[str, int] | None = None,
     ) -> None:
         self._founding_options = founding_options or {}
@@ -71,7 +71,7 @@ class RepairAdvice:
                 "If the same is said again:",
             ]
         stored = None if self._others_of is None else self._others_of(self._config)
-        others = stored or Others(self._config.replication > 1, self._config.replication > 2)
+        others = stored or PeerCopies(self._config.replication > 1, self._config.replication > 2)
         if not others.have_data:
             lines.append(
                 "No other node has its data: put an intact copy of the damaged file back, save what"
@@ -94,7 +94,7 @@ class RepairAdvice:
             ]
         return "\n".join(lines)
 
-    def _start_empty(self, others: Others) -> str:
+    def _start_empty(self, others: PeerCopies) -> str:
         """Without these options, a node that has founded the cluster alone would found another
         one, and one that has joined would get a new id."""
         config, command = self._config, self._command

@@ -30,7 +30,7 @@ _INTACT_FOR_S: Final = 10.0
 """The first reports of a peer that has restarted may lack its damage."""
 
 
-class Degrading:
+class DegradedRestart:
     """Call `tick` often. `reopen` loads a stopped replica's stored state again, `voters` returns
     the other voters of a partition."""
 

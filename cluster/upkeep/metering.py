@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.kv.bounds import Bounds
+from cluster.primitives.kv.bounds import HistoryLimits
 from cluster.primitives.usage.meter import LAZILY, SOON
 from cluster.primitives.usage.scan import Scan
 from cluster.state.errors import CorruptState
@@ -27,7 +27,7 @@ _PAUSE_PER_ROW_S: Final = {SOON: 50e-6, LAZILY: 1e-3}
 _AFTER_DAMAGE_S: Final = 60.0
 
 
-class Metering:
+class UsageScanScheduler:
     def __init__(self, partitions: Mapping[int, Partition], clock: Clock) -> None:
         self.has_work = False
         self._partitions = partitions
@@ -94,7 +94,7 @@ class Metering:
         most = scan.rows + _TICK_ROWS
         try:
             if not scan.rows:
-                bounds = Bounds()
+                bounds = HistoryLimits()
                 bounds.load(txn)
                 scan.all_counted = bounds.all_counted
             scan.step(txn)

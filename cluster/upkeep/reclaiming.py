@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from cluster.findings.rows import size
-from cluster.upkeep.space import Space, space_of
+from cluster.upkeep.space import SpaceUsage, space_of
 
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
@@ -39,7 +39,7 @@ _SWITCH_S: Final = 15.0
 """For another replica to lead, and for backups and transfers to end."""
 
 
-class _Work:
+class _CompactionJob:
     """The compaction of one replica."""
 
     def __init__(self, partition: "Partition", state_bytes: int) -> None:
@@ -53,7 +53,7 @@ class _Work:
         self.is_retired = False
 
 
-class Reclaiming:
+class SpaceReclaimer:
     """Compacts one state at a time. Call `tick` often; it does not block.
 
     `hand_over` begins a transfer of leadership, and returns whether any replica can take it.
@@ -67,7 +67,7 @@ class Reclaiming:
         hand_over: "Callable[[Partition], bool]",
         free_bytes: Callable[[], int | None],
     ) -> None:
-        self.space_of: Callable[[Partition], Space] = space_of
+        self.space_of: Callable[[Partition], SpaceUsage] = space_of
         self.free_bytes = free_bytes
         self.spare_bytes = _SPARE_BYTES
         self.problem = ""
@@ -82,7 +82,7 @@ class Reclaiming:
         """The most live bytes of each state. Pages that overwrites keep reusing are no loss."""
         self._shrunk_at: dict[int, float] = {}
         self._queue: list[int] = []
-        self._work: _Work | None = None
+        self._work: _CompactionJob | None = None
         self._look_at = 0.0
         self._retry_at = 0.0
 
@@ -147,9 +147,9 @@ class Reclaiming:
             self.lacking_bytes = max(self.lacking_bytes, needed - free)
             self._skip(partition, f"it needs {size(needed)} of free space, and has {size(free)}")
         else:
-            self._work = _Work(partition, space.state_bytes)
+            self._work = _CompactionJob(partition, space.state_bytes)
 
-    def _go_on(self, work: _Work, now: float) -> None:
+    def _go_on(self, work: _CompactionJob, now: float) -> None:
         partition, number = work.partition, work.partition.partition_id
         present, snapshots = self._partitions.get(number), partition.snapshots
         if work.is_retired:
@@ -169,7 +169,7 @@ class Reclaiming:
         else:
             self._switch(work, now)
 
-    def _switch(self, work: _Work, now: float) -> None:
+    def _switch(self, work: _CompactionJob, now: float) -> None:
         partition = work.partition
         if work.staged_at is None:
             work.staged_at = now
@@ -181,7 +181,7 @@ class Reclaiming:
             why = "a backup or a copy uses it" if is_in_use else "no other replica leads"
             self._skip(partition, why)
 
-    def _may_stop(self, work: _Work, waited_s: float, now: float) -> bool:
+    def _may_stop(self, work: _CompactionJob, waited_s: float, now: float) -> bool:
         """Whether another replica leads, or none can. The transfer holds writes up, so it is tried
         once in each term: a peer that compacts too may hand the leadership back."""
         partition, group = work.partition, work.partition.group
@@ -197,7 +197,7 @@ class Reclaiming:
         work.handed_over_term = group.term
         return not self._hand_over(partition)
 
-    def _end(self, work: _Work, present: "Partition | None") -> None:
+    def _end(self, work: _CompactionJob, present: "Partition | None") -> None:
         self._work = None
         if present is None or present.broken:
             return
@@ -217,6 +217,6 @@ class Reclaiming:
         self._work, self._retry_at = None, self._clock.monotonic() + _RETRY_S
 
 
-def _has_waste(space: Space) -> bool:
+def _has_waste(space: SpaceUsage) -> bool:
     waste = max(space.state_bytes, space.snapshot_bytes) - space.live_bytes
     return waste >= max(STATE_BYTES_MIN, space.state_bytes // _ASKED_SHARE)

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from cluster.findings import release
-from cluster.findings.cluster_view import Vitals, vitals_of
+from cluster.findings.cluster_view import NodeHealth, vitals_of
 from cluster.levels import release_of
 from cluster.peers.packing import pack_message
 from cluster.raft.messages import MalformedMessageError
@@ -69,7 +69,7 @@ class Report(NamedTuple):
     upgrade: str | None
     rows: list[list[object]]
     """One per replica, with `COLUMNS`."""
-    vitals: Vitals = Vitals()
+    vitals: NodeHealth = NodeHealth()
     traffic: tuple[int, ...] = ()
     """The counters of `cluster.monitor.rates`. Nodes before 0.6.0 tell neither."""
 
@@ -151,12 +151,12 @@ class Reports:
         upgrade: str | None,
         rows: Iterable[dict[str, object]],
         *,
-        vitals: Vitals | None = None,
+        vitals: NodeHealth | None = None,
         traffic: tuple[int, ...] = (),
     ) -> bytes:
         """The message with this node's own report; `rows` as in the status document."""
         cells = [[_short(row[name]) for name in COLUMNS] for row in rows]
-        told = (vitals or Vitals()).document()
+        told = (vitals or NodeHealth()).document()
         return pack_message([REPORT, version, build, upgrade, cells, told, traffic])
 
     # --- receiving ---
@@ -201,7 +201,7 @@ class Reports:
         return self._reports.get(node_id)
 
     def space(self) -> dict[NodeId, str]:
-        """`Vitals.space` of the connected nodes."""
+        """`NodeHealth.space` of the connected nodes."""
         return {node: report.vitals.space for node, report in self._reports.items()}
 
     def joins(self, node_id: NodeId) -> int:

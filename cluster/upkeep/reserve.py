@@ -14,19 +14,19 @@ from cluster.findings.rows import size
 from cluster.partition.replica import UNSTORED_BYTES_MAX
 from cluster.primitives.growth import NONE, WORK
 from cluster.storage import files
-from cluster.upkeep.punching import Punching
+from cluster.upkeep.hole_punching import HolePunchScheduler
 from cluster.upkeep.spare_snapshots import SpareSnapshots
 from cluster.upkeep.watermarks import Watermarks
 
 if TYPE_CHECKING:
     from cluster.config.node import NodeConfig
-    from cluster.findings.cluster_view import Vitals
+    from cluster.findings.cluster_view import NodeHealth
     from cluster.partition.partition import Partition
     from cluster.partition.space_admission import DiskBudget
     from cluster.storage.wal import Wal
-    from cluster.upkeep.checkpointing import Checkpointing
+    from cluster.upkeep.checkpointing import CheckpointScheduler
     from cluster.upkeep.compaction import Compaction
-    from cluster.upkeep.reclaiming import Reclaiming
+    from cluster.upkeep.reclaiming import SpaceReclaimer
     from cluster.upkeep.reports import Reports
     from cluster.util.clock import Clock
 
@@ -41,14 +41,14 @@ _STORES_PER_RESERVE: Final = 128
 """Each small change may copy a page, so a store can take many times its size."""
 
 
-class Parts(Protocol):
+class DiskConsumers(Protocol):
     """The parts of a node that use disk space."""
 
     groups: dict[int, Partition]
     disk_budget: DiskBudget
-    checkpointing: Checkpointing
+    checkpointing: CheckpointScheduler
     compaction: Compaction
-    reclaiming: Reclaiming
+    reclaiming: SpaceReclaimer
 
     @property
     def waiting_bytes(self) -> int: ...
@@ -58,11 +58,11 @@ class Parts(Protocol):
     def is_replaceable(self, partition: int) -> bool: ...
 
 
-class Reserve:
+class DiskReserve:
     """Call `tick` often."""
 
     def __init__(
-        self, config: NodeConfig, parts: Parts, wal: Wal, reports: Reports, *, clock: Clock
+        self, config: NodeConfig, parts: DiskConsumers, wal: Wal, reports: Reports, *, clock: Clock
     ) -> None:
         self.pressure = ""
         self.marks: Watermarks | None = None
@@ -72,7 +72,7 @@ class Reserve:
         self._reports = reports
         self._clock = clock
         self._limits = parts.compaction.disk_limits
-        self._punching = Punching(parts.groups, clock)
+        self._punching = HolePunchScheduler(parts.groups, clock)
         self._snapshots = SpareSnapshots(parts.groups, wal, self._limits.without_snapshot)
         self._look_at = self._compact_at = 0.0
 
@@ -97,7 +97,7 @@ class Reserve:
             self._save_space(marks)
         self._limit_compaction(marks)
 
-    def describe(self, vitals: Vitals) -> Vitals:
+    def describe(self, vitals: NodeHealth) -> NodeHealth:
         if self.marks is None:
             return vitals
         return vitals._replace(

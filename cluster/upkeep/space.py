@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from cluster.partition.partition import Partition
 
 
-class Space(NamedTuple):
+class SpaceUsage(NamedTuple):
     state_bytes: int = 0
     """The file of the state, which never shrinks by itself."""
     live_bytes: int = 0
@@ -16,9 +16,9 @@ class Space(NamedTuple):
     snapshot_bytes: int = 0
 
 
-def space_of(partition: "Partition") -> Space:
+def space_of(partition: "Partition") -> SpaceUsage:
     """Zeros for a stopped replica, whose store another thread may be replacing."""
     store, latest = partition.replica.backing, partition.snapshots.latest
     if partition.broken or not isinstance(store, LmdbStore):
-        return Space()
-    return Space(store.used_bytes, store.live_bytes, 0 if latest is None else latest.size)
+        return SpaceUsage()
+    return SpaceUsage(store.used_bytes, store.live_bytes, 0 if latest is None else latest.size)

@@ -66,7 +66,7 @@ class Watermarks(NamedTuple):
         return self.shortest_log + max(0, self.headroom) // 4
 
     def pressure(self, *, was_full: bool) -> str:
-        """`Vitals.space`."""
+        """`NodeHealth.space`."""
         if self.free < self.reserve // 4:
             return SPACE_CRITICAL
         if self.headroom < (self.reserve // 4 if was_full else 0):

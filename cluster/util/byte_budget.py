@@ -7,7 +7,7 @@ LARGE_BYTES: Final = 9 << 18
 apart from the others, and crosses links and enters the log in parts."""
 
 
-class Room:
+class ByteBudget:
     """Counts bytes in use against a limit. Users must return what they take."""
 
     __slots__ = ("bytes_max", "large_taken", "taken")

@@ -25,7 +25,7 @@ class SystemClock:
         return time.time_ns() // 1_000_000
 
 
-class Pauses:
+class PauseDetector:
     """Detects that this process was paused, so that it reads received data before it acts on
     timeouts.
 

@@ -12,7 +12,7 @@ _VERBOSE = ("flo.gateway", "flo.snapshot")
 """These have a line for each client and each snapshot, which only the level debug shows."""
 
 
-class _Lines(logging.StreamHandler):  # type: ignore[type-arg]  # the class takes none at run time
+class _LineHandler(logging.StreamHandler):  # type: ignore[type-arg]  # the class takes none at run time
     """Loses lines that cannot be written, as on a full disk; the node goes on."""
 
     def handleError(self, record: logging.LogRecord) -> None:
@@ -67,7 +67,7 @@ def log_to_stderr(
         formatter = _JsonLines(member)
         logging.captureWarnings(True)
     formatter.converter = time.gmtime
-    handler = _Lines(sys.stderr)
+    handler = _LineHandler(sys.stderr)
     handler.setFormatter(formatter)
     root.addHandler(handler)
     handler.setLevel(level)

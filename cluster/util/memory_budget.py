@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.util.byte_budget import LARGE_BYTES, Room
+from cluster.util.byte_budget import LARGE_BYTES, ByteBudget
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,7 +27,7 @@ class MemoryBudget:
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max
-        self.unread = Room(bytes_max)
+        self.unread = ByteBudget(bytes_max)
         """Answers that clients have not read."""
         self.sending = 0
         """Bytes of large messages that peers have not taken."""

@@ -13,7 +13,13 @@ from typing import Any
 from flo._rpc.caller import Caller
 from flo._rpc.endpoints import Endpoint, parse_endpoint
 from flo.exceptions import FloError, NotFoundError, ServerError
-from flo.wire.messages.backup import RECORD_HEAD, BackupBody, LogRead, Mark, Reachable
+from flo.wire.messages.backup import (
+    RECORD_HEAD,
+    BackupBody,
+    LogRead,
+    NodeAddress,
+    RestorePointEntry,
+)
 
 _PROOF_MS = 1000
 _PROOF_AGAIN_S = 60.0
@@ -41,7 +47,7 @@ class Addresses:
                 self._of_node.pop(node, None)
             raise
 
-    async def prove(self, nodes: Iterable[Reachable], mark: Mark) -> None:
+    async def prove(self, nodes: Iterable[NodeAddress], mark: RestorePointEntry) -> None:
         """Tries the addresses that are not in use, each at most once a minute."""
         now = time.monotonic()
         due = [
@@ -53,7 +59,7 @@ class Addresses:
         self._tried_at |= {each.node: now for each in due}
         await asyncio.gather(*(self._prove(each, mark) for each in due))
 
-    async def _prove(self, told: Reachable, mark: Mark) -> None:
+    async def _prove(self, told: NodeAddress, mark: RestorePointEntry) -> None:
         request = LogRead(mark.node, mark.partition, mark.entry, mark.entry)
         with suppress(FloError):
             endpoint = parse_endpoint(told.address.decode())

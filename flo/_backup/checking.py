@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from flo._backup.files import Advance, DamagedError, verify
-from flo._backup.manifests import Cut, read_manifest
+from flo._backup.manifests import RestorePoint, read_manifest
 from flo._backup.sets import check_follows, check_same_cluster
 
 
@@ -15,7 +15,7 @@ class Verifier:
     def check_snapshot(self, path: Path, advance: Advance) -> None:
         """Checks its rows."""
 
-    def mismatches(self, _cuts: Sequence[Cut], _advance: Advance, /) -> list[int]:
+    def mismatches(self, _cuts: Sequence[RestorePoint], _advance: Advance, /) -> list[int]:
         """Restores the first cuts of a set. Returns the partitions that differ from a digest."""
         return []
 
@@ -25,11 +25,11 @@ class Checker:
 
     def __init__(self, advance: Advance) -> None:
         self._advance = advance
-        self._first: Cut | None = None
+        self._first: RestorePoint | None = None
 
     def faults_of(self, manifests: list[Path]) -> Iterator[DamagedError]:
         """Those of the cuts of one set, oldest first; one for each file at most."""
-        before: Cut | None = None
+        before: RestorePoint | None = None
         unusable: set[Path] = set()
         for path in manifests:
             try:

@@ -8,8 +8,8 @@ from typing import NoReturn
 
 from flo._backup.files import DamagedError
 from flo._backup.logs import GapError
-from flo._backup.manifests import Cut, read_manifest
-from flo._backup.recorder import Base, OutrunError, Recorder
+from flo._backup.manifests import RestorePoint, read_manifest
+from flo._backup.recorder import BaseSnapshots, OutrunError, Recorder
 from flo._backup.sets import chain_to
 from flo._backup.source import Source
 from flo._backup.target import Target
@@ -35,10 +35,10 @@ _RENEW_AGAIN_S, _RENEW_AGAIN_MAX_S = 30.0, 3600.0
 """Pauses after failures, which double from the first to the second."""
 
 
-class _Set:
+class _CurrentSet:
     """The set that grows."""
 
-    def __init__(self, first: Cut) -> None:
+    def __init__(self, first: RestorePoint) -> None:
         self.last = first
         self.begun_ms = first.at_ms
         self.cuts = 1
@@ -46,7 +46,7 @@ class _Set:
         self.nbytes = snapshot_bytes
         self.room_bytes = max(LOG_BYTES_LEAST, snapshot_bytes)
 
-    def add(self, cut: Cut) -> None:
+    def add(self, cut: RestorePoint) -> None:
         self.last = cut
         self.cuts += 1
         self.nbytes += cut.log_bytes + _PART_BYTES * len(cut.parts)
@@ -57,7 +57,7 @@ class _Set:
         return is_old or self.room_bytes < 0 or self.cuts >= CUTS_MAX
 
 
-class Follower:
+class ContinuousBackup:
     """`on_cut` hears of each stored cut, `warn` of each trouble that is tried again."""
 
     def __init__(
@@ -68,7 +68,7 @@ class Follower:
         *,
         every_ms: int,
         keep_ms: int,
-        on_cut: Callable[[Cut], None],
+        on_cut: Callable[[RestorePoint], None],
         warn: Callable[[str], None],
     ) -> None:
         self._source = source
@@ -79,7 +79,7 @@ class Follower:
         self._on_cut = on_cut
         self._warn = warn
         self._set = self._resume()
-        self._renewal: asyncio.Task[Base] | None = None
+        self._renewal: asyncio.Task[BaseSnapshots] | None = None
         """Copies the snapshots of the next set, while the present one gets further cuts."""
         self._renew_at = 0.0
         self._renew_pause_s = _RENEW_AGAIN_S
@@ -130,7 +130,7 @@ class Follower:
             renewal.cancel()
             await asyncio.gather(renewal, return_exceptions=True)
 
-    async def _next_cut(self) -> Cut:
+    async def _next_cut(self) -> RestorePoint:
         present = self._set
         if present is not None:
             try:
@@ -141,7 +141,7 @@ class Follower:
                 await self.stop()
         return self._begin_set(await self._recorder.create())
 
-    async def _renew(self, renewal: asyncio.Task[Base]) -> Cut | None:
+    async def _renew(self, renewal: asyncio.Task[BaseSnapshots]) -> RestorePoint | None:
         self._renewal = None
         try:
             first = await self._recorder.cut(renewal.result(), with_digests=True)
@@ -155,7 +155,7 @@ class Follower:
         self._on_cut(self._begin_set(first))
         return first
 
-    async def _extend(self, present: _Set) -> Cut:
+    async def _extend(self, present: _CurrentSet) -> RestorePoint:
         begun = time.monotonic()
         with_digests = begun >= self._digests_at and present.nbytes <= _DIGESTS_BYTES_MAX
         present.add(await self._recorder.cut(present.last, with_digests=with_digests))
@@ -164,19 +164,19 @@ class Follower:
             self._digests_at = begun + max(_DIGESTS_S, _DIGESTS_FACTOR * took_s)
         return present.last
 
-    def _begin_set(self, first: Cut) -> Cut:
-        self._set = _Set(first)
+    def _begin_set(self, first: RestorePoint) -> RestorePoint:
+        self._set = _CurrentSet(first)
         self._digests_at = max(self._digests_at, time.monotonic() + _DIGESTS_S)
         return first
 
-    def _resume(self) -> _Set | None:
+    def _resume(self) -> _CurrentSet | None:
         newest = self._target.newest()
         if newest is None:
             return None
         try:
             first, *later = chain_to(newest)
             self._recorder.check_set([first, *later])
-            found = _Set(read_manifest(first))
+            found = _CurrentSet(read_manifest(first))
             for path in later:
                 found.add(read_manifest(path))
         except DamagedError as error:

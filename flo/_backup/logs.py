@@ -5,11 +5,11 @@ import time
 from collections.abc import Iterator
 
 from flo._backup.files import Advance, NewFile
-from flo._backup.manifests import Part
+from flo._backup.manifests import PartitionManifest
 from flo._backup.source import Source
 from flo.exceptions import FloError, NotFoundError, UnavailableError
 from flo.wire.crc import crc32
-from flo.wire.messages.backup import RECORD_HEAD, LogRead, Mark
+from flo.wire.messages.backup import RECORD_HEAD, LogRead, RestorePointEntry
 
 _BEHIND_S = 1.0
 """How long a replica may take to learn that the cut is committed."""
@@ -21,14 +21,18 @@ class GapError(Exception):
 
 
 async def copy_log(
-    source: Source, after: int | Part, mark: Mark, file: NewFile, advance: Advance
+    source: Source,
+    after: int | PartitionManifest,
+    mark: RestorePointEntry,
+    file: NewFile,
+    advance: Advance,
 ) -> None:
     """Appends the entries after a snapshot's last one, or after an earlier cut. Raises GapError,
     FloError and OSError."""
     # The last entry of the earlier cut is read again: nodes that were started on old copies of
     # their disks have the same identity, and another log.
-    known = after if isinstance(after, Part) else None
-    index = after.entry if isinstance(after, Part) else after + 1
+    known = after if isinstance(after, PartitionManifest) else None
+    index = after.entry if isinstance(after, PartitionManifest) else after + 1
     if index > mark.entry - (known is not None):
         raise GapError(f"the log of partition {mark.partition} is shorter than before")
     while index <= mark.entry:

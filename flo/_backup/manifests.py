@@ -34,7 +34,7 @@ class Snapshot(NamedTuple):
     size: int
 
 
-class Part(NamedTuple):
+class PartitionManifest(NamedTuple):
     """What a cut has of one partition: its entries up to `entry`, after those of `snapshot` or of
     the previous cut."""
 
@@ -50,7 +50,7 @@ class Part(NamedTuple):
     snapshot: Snapshot | None
 
 
-class Cut(NamedTuple):
+class RestorePoint(NamedTuple):
     cluster_id: str
     partition_count: int
     at_ms: int
@@ -58,7 +58,7 @@ class Cut(NamedTuple):
     previous: str
     """The manifest of the cut before; empty for the first of a set, which has the snapshots."""
     log: str
-    parts: tuple[Part, ...]
+    parts: tuple[PartitionManifest, ...]
     path: Path = Path()
     directories: tuple[str, ...] = ()
     """Of the nodes, each as `node/generation/incarnation`."""
@@ -90,7 +90,7 @@ def time_of(path: Path) -> int:
     return (moment - _EPOCH) // timedelta(milliseconds=1)
 
 
-def write_manifest(folder: Path, cut: Cut) -> Cut:
+def write_manifest(folder: Path, cut: RestorePoint) -> RestorePoint:
     """Returns the cut with its path. Raises OSError."""
     parts = [
         {**each._asdict(), "snapshot": each.snapshot and each.snapshot._asdict()}
@@ -103,7 +103,7 @@ def write_manifest(folder: Path, cut: Cut) -> Cut:
         return cut._replace(path=file.publish(stamp_of(cut.at_ms), ".json"))
 
 
-def read_manifest(path: Path) -> Cut:
+def read_manifest(path: Path) -> RestorePoint:
     """Raises DamagedError."""
     data = b""
     for block in verified_blocks(path):
@@ -123,7 +123,7 @@ def read_manifest(path: Path) -> Cut:
     return cut
 
 
-def _cut_of(content: object, path: Path) -> Cut:
+def _cut_of(content: object, path: Path) -> RestorePoint:
     parts = tuple(_part_of(each) for each in _field(content, "parts", list))
     count = _field(content, "partition_count", int)
     previous = _field(content, "previous", str) and _file(content, "previous")
@@ -135,16 +135,20 @@ def _cut_of(content: object, path: Path) -> Cut:
         raise ValueError("it needs either snapshots or a previous restore point")
     cluster_id, at_ms = _field(content, "cluster_id", str), _field(content, "at_ms", int)
     directories = tuple(map(str, _field(content, "directories", list)))
-    return Cut(cluster_id, count, at_ms, previous, _file(content, "log"), parts, path, directories)
+    return RestorePoint(
+        cluster_id, count, at_ms, previous, _file(content, "log"), parts, path, directories
+    )
 
 
-def _part_of(row: object) -> Part:
-    number, entry, term, crc, size = (_field(row, name, int) for name in Part._fields[:5])
+def _part_of(row: object) -> PartitionManifest:
+    number, entry, term, crc, size = (
+        _field(row, name, int) for name in PartitionManifest._fields[:5]
+    )
     snapshot, told = None, cast("dict[str, object]", row).get("snapshot")
     if told is not None:
         numbers = _field(told, "entry", int), _field(told, "size", int)
         snapshot = Snapshot(_file(told, "file"), *numbers)
-    return Part(number, entry, term, crc, size, _field(row, "digest", str), snapshot)
+    return PartitionManifest(number, entry, term, crc, size, _field(row, "digest", str), snapshot)
 
 
 def _file(row: object, name: str) -> str:

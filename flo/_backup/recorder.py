@@ -11,8 +11,8 @@ from flo._backup.checking import Checker, Verifier
 from flo._backup.files import Advance, BackupError, DamagedError, NewFile, cancellable, in_thread
 from flo._backup.logs import GapError, copy_log
 from flo._backup.manifests import (
-    Cut,
-    Part,
+    PartitionManifest,
+    RestorePoint,
     Snapshot,
     read_manifest,
     stamp_of,
@@ -20,12 +20,12 @@ from flo._backup.manifests import (
     write_manifest,
 )
 from flo._backup.sets import chain_to
-from flo._backup.snapshots import Origins, copy_snapshots
+from flo._backup.snapshots import SnapshotSourcePolicy, copy_snapshots
 from flo._backup.source import Source
 from flo._backup.target import Target, check_founding, new_log
 from flo._util.display import now_ms
 from flo.exceptions import UnavailableError
-from flo.wire.messages.backup import Mark
+from flo.wire.messages.backup import RestorePointEntry
 
 _TRIES = 3
 SKEW_MS = 60_000
@@ -40,7 +40,7 @@ class DivergedError(GapError):
     """A restore would not give the state that a leader has."""
 
 
-class Base(NamedTuple):
+class BaseSnapshots(NamedTuple):
     """A set that has its snapshots, and no cut yet."""
 
     folder: Path
@@ -70,7 +70,7 @@ class Recorder:
         verifier: Verifier | None = None,
     ) -> None:
         self._verifier = verifier or Verifier()
-        self._origins = Origins(self._verifier, warn)
+        self._origins = SnapshotSourcePolicy(self._verifier, warn)
         self._damaged: set[Path] = set()
         """The first manifests of sets that cannot replace older ones."""
         self._tried: dict[Path, Path] = {}
@@ -85,7 +85,7 @@ class Recorder:
         self._last_ms = 0 if newest is None else time_of(newest)
         self._clocks_differ = False
 
-    async def create(self) -> Cut:
+    async def create(self) -> RestorePoint:
         """A new set with one cut."""
         # Shows before the long copy that a cut is possible, and which addresses may be used.
         await self._source.cut(with_digests=False)
@@ -101,21 +101,21 @@ class Recorder:
             " nodes, or raise their log_bytes_max"
         )
 
-    async def begin(self) -> Base:
+    async def begin(self) -> BaseSnapshots:
         self._check_cluster()
         folder = self._target.begin_set()
-        return Base(
+        return BaseSnapshots(
             folder, await copy_snapshots(self._source, folder, self._advance, self._origins)
         )
 
-    async def cut(self, after: Base | Cut, *, with_digests: bool) -> Cut:
+    async def cut(self, after: BaseSnapshots | RestorePoint, *, with_digests: bool) -> RestorePoint:
         """Adds a cut to a set. Raises GapError too."""
         source = self._source
         marks = await source.cut(with_digests=with_digests)
         self._check_cluster()
         at_ms = self._time_of(marks, after)
-        folder = after.folder if isinstance(after, Base) else after.path.parent
-        previous = "" if isinstance(after, Base) else after.path.name
+        folder = after.folder if isinstance(after, BaseSnapshots) else after.path.parent
+        previous = "" if isinstance(after, BaseSnapshots) else after.path.name
         # Meanwhile: leaders give up a digest that nobody asks for, and nodes compact their logs.
         digests = asyncio.create_task(source.digests(marks if with_digests else (), self._advance))
         try:
@@ -125,7 +125,7 @@ class Recorder:
                     parts[number] = parts[number]._replace(digest=digest)
                 log = await in_thread(file.publish, stamp_of(at_ms), ".log")
                 count = source.plan.partition_count
-                cut = Cut(self._cluster_id, count, at_ms, previous, log.name, tuple(parts))
+                cut = RestorePoint(self._cluster_id, count, at_ms, previous, log.name, tuple(parts))
                 if with_digests:
                     cut = await self._verified(after, cut._replace(path=folder / "manifest"), marks)
                 cut = write_manifest(folder, cut._replace(directories=self._directories))
@@ -172,19 +172,24 @@ class Recorder:
             return False
         return True
 
-    async def _verified(self, after: Base | Cut, cut: Cut, marks: tuple[Mark, ...]) -> Cut:
+    async def _verified(
+        self,
+        after: BaseSnapshots | RestorePoint,
+        cut: RestorePoint,
+        marks: tuple[RestorePointEntry, ...],
+    ) -> RestorePoint:
         """Restores a cut before it gets its manifest. Raises GapError."""
         try:
-            earlier = [] if isinstance(after, Base) else chain_to(after.path)
+            earlier = [] if isinstance(after, BaseSnapshots) else chain_to(after.path)
             cuts = [*map(read_manifest, earlier), cut]
             differing = await cancellable(partial(self._verifier.mismatches, cuts), self._advance)
         except DamagedError as error:
-            if isinstance(after, Base):
+            if isinstance(after, BaseSnapshots):
                 raise
             raise GapError(str(error)) from error
         leaders = {each.partition: each.node for each in marks}
         unclear = differing
-        if isinstance(after, Base):
+        if isinstance(after, BaseSnapshots):
             unclear = [at for at in differing if not self._blames_leader(after, at, leaders[at])]
         if unclear:
             raise DivergedError(
@@ -196,7 +201,7 @@ class Recorder:
         ]
         return cut._replace(parts=tuple(parts))
 
-    def _blames_leader(self, base: Base, number: int, leader: int) -> bool:
+    def _blames_leader(self, base: BaseSnapshots, number: int, leader: int) -> bool:
         """True once two followers have differed from it; else the snapshot is given up."""
         node = self._origins.nodes[number]
         former = self._origins.doubted.setdefault(number, node)
@@ -210,29 +215,36 @@ class Recorder:
         return False
 
     async def _copy_logs(
-        self, after: Base | Cut, marks: tuple[Mark, ...], file: NewFile
-    ) -> list[Part]:
-        snapshots = after.snapshots if isinstance(after, Base) else {}
-        starts: dict[int, int | Part] = {number: each.entry for number, each in snapshots.items()}
-        if isinstance(after, Cut):
+        self,
+        after: BaseSnapshots | RestorePoint,
+        marks: tuple[RestorePointEntry, ...],
+        file: NewFile,
+    ) -> list[PartitionManifest]:
+        snapshots = after.snapshots if isinstance(after, BaseSnapshots) else {}
+        starts: dict[int, int | PartitionManifest] = {
+            number: each.entry for number, each in snapshots.items()
+        }
+        if isinstance(after, RestorePoint):
             starts = {each.partition: each for each in after.parts}
         if starts.keys() != {each.partition for each in marks}:
             raise GapError("the cluster has other partitions than before")
-        parts: list[Part] = []
+        parts: list[PartitionManifest] = []
         for mark in marks:
             number, begun = mark.partition, file.size
             try:
                 await copy_log(self._source, starts[number], mark, file, self._advance)
             except GapError:
-                if isinstance(after, Base):
+                if isinstance(after, BaseSnapshots):
                     # A replica that is far behind would offer the same snapshot again.
                     (after.folder / snapshots[number].file).unlink()
                 raise
             place = (number, mark.entry, mark.term, mark.crc)
-            parts.append(Part(*place, file.size - begun, "", snapshots.get(number)))
+            parts.append(PartitionManifest(*place, file.size - begun, "", snapshots.get(number)))
         return parts
 
-    def _time_of(self, marks: tuple[Mark, ...], after: Base | Cut) -> int:
+    def _time_of(
+        self, marks: tuple[RestorePointEntry, ...], after: BaseSnapshots | RestorePoint
+    ) -> int:
         """Later than that of the cut before, unless that one was far in the future."""
         stamps = [each.stamp_ms for each in marks]
         at_ms = time_of_cut(stamps, now_ms())
@@ -244,7 +256,7 @@ class Recorder:
         self._clocks_differ = at_ms < max(stamps)
         if self._last_ms <= at_ms + SKEW_MS:
             at_ms = max(at_ms, self._last_ms + 1)
-        if isinstance(after, Cut) and at_ms <= after.at_ms:
+        if isinstance(after, RestorePoint) and at_ms <= after.at_ms:
             raise GapError("the previous restore point has a time in the future")
         self._last_ms = at_ms
         return at_ms

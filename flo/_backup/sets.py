@@ -16,8 +16,8 @@ from flo._backup.manifests import (
     MANIFEST_NAME,
     NEXT_MANIFEST,
     SET_NAME,
-    Cut,
-    Part,
+    PartitionManifest,
+    RestorePoint,
     read_manifest,
     time_of,
 )
@@ -91,7 +91,7 @@ def finished_sets(directory: Path) -> list[list[Path]]:
 def check_one_cluster(sets: list[list[Path]]) -> None:
     """Raises DamagedError for a set that begins or ends with a cut of another cluster than the
     oldest. Damaged ones are left to whoever needs them."""
-    first: Cut | None = None
+    first: RestorePoint | None = None
     for path in (path for each in sets for path in (each[0], each[-1])):
         try:
             cut = read_manifest(path)
@@ -101,7 +101,7 @@ def check_one_cluster(sets: list[list[Path]]) -> None:
         check_same_cluster(cut, first)
 
 
-def check_same_cluster(cut: Cut, first: Cut) -> None:
+def check_same_cluster(cut: RestorePoint, first: RestorePoint) -> None:
     """Raises DamagedError."""
     if cut.cluster_id != first.cluster_id:
         raise DamagedError(
@@ -148,7 +148,7 @@ def chain_to(manifest: Path, *, checks_files: bool = True) -> list[Path]:
         cut = before
 
 
-def check_follows(cut: Cut, before: Cut) -> None:
+def check_follows(cut: RestorePoint, before: RestorePoint) -> None:
     """Raises DamagedError."""
     is_alike = cut.cluster_id == before.cluster_id and len(cut.parts) == len(before.parts)
     if not (is_alike and before.at_ms < cut.at_ms and cut.previous == before.path.name):
@@ -156,8 +156,8 @@ def check_follows(cut: Cut, before: Cut) -> None:
 
 
 def entries_of(
-    cut: Cut, numbers: Container[int] | None = None
-) -> Iterator[tuple[Part, int, bytes]]:
+    cut: RestorePoint, numbers: Container[int] | None = None
+) -> Iterator[tuple[PartitionManifest, int, bytes]]:
     """Part, term and data of each entry that a cut adds, to these partitions or to all.
     Raises DamagedError."""
     path = cut.path.with_name(cut.log)

@@ -28,7 +28,7 @@ _POLL_FIRST_S, _POLL_S = 0.02, 0.2
 
 
 @dataclass
-class Origins:
+class SnapshotSourcePolicy:
     """Decides whose snapshots are acceptable."""
 
     verifier: Verifier
@@ -40,7 +40,7 @@ class Origins:
 
 
 async def copy_snapshots(
-    source: Source, folder: Path, advance: Advance, origins: Origins
+    source: Source, folder: Path, advance: Advance, origins: SnapshotSourcePolicy
 ) -> dict[int, Snapshot]:
     """Goes on with what an interrupted run has left, where a node still has that snapshot. Raises
     FloError and OSError."""
@@ -66,7 +66,7 @@ async def copy_snapshots(
 
 
 async def _copy(
-    source: Source, partition: int, folder: Path, advance: Advance, origins: Origins
+    source: Source, partition: int, folder: Path, advance: Advance, origins: SnapshotSourcePolicy
 ) -> Snapshot:
     failure: FloError = UnavailableError(f"no replica of partition {partition} can be reached")
     begun = await _find_begun(source, partition, folder)

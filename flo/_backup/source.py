@@ -65,14 +65,16 @@ class Source:
             self._holders[partition] = nodes
             self._leaders[partition] = leader or self._leaders.get(partition, 0)
 
-    async def cut(self, *, with_digests: bool) -> tuple[wire.Mark, ...]:
-        made: wire.CutMade = await self._call(wire.CutMake(with_digests))
+    async def cut(self, *, with_digests: bool) -> tuple[wire.RestorePointEntry, ...]:
+        made: wire.RestorePointCreated = await self._call(wire.RestorePointCreate(with_digests))
         await self.refresh()
         self._leaders |= {each.partition: each.node for each in made.marks}
         await self._addresses.prove(self.plan.nodes, made.marks[0])
         return made.marks
 
-    async def digests(self, marks: tuple[wire.Mark, ...], advance: Advance) -> list[str]:
+    async def digests(
+        self, marks: tuple[wire.RestorePointEntry, ...], advance: Advance
+    ) -> list[str]:
         """Of the states at a cut; empty for one that its leader has given up, or lost."""
         found = dict.fromkeys(marks, "")
 
@@ -86,8 +88,8 @@ class Source:
         await asyncio.gather(*map(fetch, {each.node for each in marks}))
         return list(found.values())
 
-    async def _digest(self, mark: wire.Mark, advance: Advance) -> str:
-        request, digest = wire.CutDigest(mark.node, mark.partition, mark.entry), b""
+    async def _digest(self, mark: wire.RestorePointEntry, advance: Advance) -> str:
+        request, digest = wire.RestorePointDigest(mark.node, mark.partition, mark.entry), b""
         with suppress(NotFoundError):
             while not (digest := (await self.ask(request)).digest):
                 advance(0)

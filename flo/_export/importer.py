@@ -15,7 +15,7 @@ from flo.exceptions import ValidationError
 from flo.export_types import PROBLEMS_MAX, ImportResult
 from flo.functions._store.endpoints import endpoint_key
 from flo.functions._store.events import CURSOR
-from flo.functions._store.followers import Followed
+from flo.functions._store.followers import FollowerEntry
 from flo.functions._store.triggers import trigger_key
 from flo.wire.messages.engine_terms import ENGINE, home_of
 from flo.wire.messages.export import (
@@ -91,7 +91,7 @@ class _Import:
         self._source = int.from_bytes(blake2b(source.encode(), digest_size=8).digest())
         self._flags = flags
         self._sending = asyncio.Semaphore(_BATCHES_MAX)
-        self._lanes = [_Lane(self) for _ in range(caller.partition_count)]
+        self._lanes = [_PartitionBatches(self) for _ in range(caller.partition_count)]
         self._name: _Name = (KEYS, b"", b"")
         self._number = 0
         self._element_kind = 0
@@ -136,7 +136,7 @@ class _Import:
             self._cursors.append(row)
         is_endpoint = bool(home and key == endpoint_key(home))
         if is_endpoint or key == (trigger_key(home) if home else CURSOR):
-            entry = Followed(namespace, home or b"", is_endpoint).key
+            entry = FollowerEntry(namespace, home or b"", is_endpoint).key
             self._registry.append((row[0], ENGINE, entry, 0, value if home else b""))
 
     async def _add_function(self, row: Row) -> None:
@@ -204,7 +204,7 @@ class _Import:
         for lane in self._lanes:
             await lane.close()
 
-    async def write(self, lane: "_Lane", rows: list[Numbered]) -> None:
+    async def write(self, lane: "_PartitionBatches", rows: list[Numbered]) -> None:
         """Sends rows and counts the outcomes."""
         partition = self._lanes.index(lane)
         async with self._sending:
@@ -248,7 +248,7 @@ def _bytes_of(fields: tuple[object, ...]) -> int:
     return size
 
 
-class _Lane:
+class _PartitionBatches:
     """Rows for one partition: a batch that is being sent, and the next one."""
 
     def __init__(self, work: _Import) -> None:

@@ -19,7 +19,7 @@ STALLED_S = 30.0
 _POLL_S = 0.05
 
 
-class _Posts(NamedTuple):
+class _OutboxStatus(NamedTuple):
     has_runs: int
     oldest: int
     newest: int
@@ -50,7 +50,7 @@ async def _has_runs(caller: Caller, partition: int) -> bool:
         raise
 
 
-async def _await_delivery(caller: Caller, partition: int, posts: _Posts) -> None:
+async def _await_delivery(caller: Caller, partition: int, posts: _OutboxStatus) -> None:
     oldest, since = posts.oldest, time.monotonic()
     while 0 < oldest <= posts.newest:
         before, oldest = oldest, (await _read(caller, partition)).oldest
@@ -66,7 +66,7 @@ async def _await_delivery(caller: Caller, partition: int, posts: _Posts) -> None
             )
 
 
-async def _read(caller: Caller, partition: int) -> _Posts:
+async def _read(caller: Caller, partition: int) -> _OutboxStatus:
     page = await caller.call(ExportRead(partition, after=OF_POSTS), partition=partition)
     (row,) = unpack_rows(cast(ExportPage, page).rows)
-    return _Posts(*cast("tuple[int, int, int]", row[:3]))
+    return _OutboxStatus(*cast("tuple[int, int, int]", row[:3]))

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from flo._rpc.connection import TcpConnector
 from flo._rpc.endpoints import Endpoint
-from flo._rpc.transport import Channel, Connector, Lost, LostCallback, Reply
+from flo._rpc.transport import Channel, ChannelLost, Connector, LostCallback, Reply
 from flo._util.api_keys import ROOT_PREFIX, RootKey
 from flo.exceptions import ValidationError
 from flo.wire.messages.access import KEY_BYTES_MAX, Auth
@@ -85,7 +85,7 @@ def checked_key(key: object) -> str | None:
 
 def check_answer(answer: Reply) -> None:
     """Raises OSError if a node has turned down a request that opens a connection."""
-    if isinstance(answer, Lost):
+    if isinstance(answer, ChannelLost):
         raise OSError(answer.message)
     # A node of an earlier release does not know the request, and does not need it.
     if isinstance(answer, Refusal) and answer.reason is not Reason.UNKNOWN_OP:

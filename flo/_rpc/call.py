@@ -16,7 +16,7 @@ from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
-    from flo._rpc.transport import Channel, Lost
+    from flo._rpc.transport import Channel, ChannelLost
 
 # The server should time out a little earlier than the client, as its refusal explains more.
 _ANSWER_MARGIN_MAX_MS = 200
@@ -34,17 +34,17 @@ _REPEATABLE: Final = frozenset((KeyCreate, KeyRemove, KeyRequire, MembersChange)
 """Requests that change something, and need no session: a second copy changes nothing."""
 
 
-class Era:
+class CancellationScope:
     """The time from opening a client until it is interrupted or closed, which ends all its
     calls."""
 
     __slots__ = ("ended",)
 
     def __init__(self) -> None:
-        self.ended: Lost | None = None
+        self.ended: ChannelLost | None = None
 
 
-class Copies:
+class RepeatedCommits:
     """Links the calls in which a program repeats one commit after unknown outcomes. They share a
     sequence number, so the node can tell whether an earlier one has run."""
 
@@ -86,7 +86,7 @@ class Call:
         partition: int | None,
         deadline: float,
         budget_s: float,
-        era: Era,
+        era: CancellationScope,
         *,
         is_write: bool,
         stale: bool = False,
@@ -120,7 +120,7 @@ class Call:
         self.session: Session | None = None
         self.sequence = (0, 0)
         self.may_have_run = False
-        self.copies: Copies | None = None
+        self.copies: RepeatedCommits | None = None
 
     @property
     def outcome(self) -> Outcome:

@@ -9,18 +9,18 @@ from time import time_ns
 from typing import Final, TypeVar, cast
 
 from flo._rpc import errors as failures
-from flo._rpc.call import Call, Copies, Era
+from flo._rpc.call import Call, CancellationScope, RepeatedCommits
 from flo._rpc.call_events import CallWatch
 from flo._rpc.connection import Connection
 from flo._rpc.deadlines import Deadlines
 from flo._rpc.endpoints import Endpoint
-from flo._rpc.held_leases import Kept
-from flo._rpc.loop_guard import Home
+from flo._rpc.held_leases import HolderRegistry
+from flo._rpc.loop_guard import OwningLoop
 from flo._rpc.observer import CallRetried, Reporter
 from flo._rpc.router import Router
 from flo._rpc.sessions import Session, Sessions
-from flo._rpc.transport import Channel, Expired, Lost, Moved, Reply
-from flo._util.concurrency_limit import Slots
+from flo._rpc.transport import CallMoved, Channel, ChannelLost, DeadlineExpired, Reply
+from flo._util.concurrency_limit import ConcurrencyLimiter
 from flo._validation.checks import number_of
 from flo.argument_types import Duration
 from flo.exceptions import (
@@ -56,7 +56,7 @@ _RELEASE_WAIT_S = 2.0
 # a small margin.
 _LEADER_WAIT_SHARE = 0.15
 
-_FAILED: Final = (Refusal, Lost, Expired)
+_FAILED: Final = (Refusal, ChannelLost, DeadlineExpired)
 
 _T = TypeVar("_T")
 
@@ -91,16 +91,16 @@ class Caller:
         self._spawn = spawn
         self._recovers_takes = recovers_takes and retry.max_attempts > 1
         self.tracer = None if watch is None else watch.tracer
-        self.slots = Slots(in_flight_max)
-        self.home = Home()
-        self.kept = Kept()
+        self.slots = ConcurrencyLimiter(in_flight_max)
+        self.home = OwningLoop()
+        self.kept = HolderRegistry()
         self.interruptions = 0
         self.wall_ms: Callable[[], int] = lambda: time_ns() // 1_000_000
         """The time that functions see; an embedded node sets its own clock here."""
         self._loop = self.home.loop
         self._deadlines: Deadlines[Call] = Deadlines(self._loop)
         self.sessions = Sessions(self._open_session)
-        self._era = Era()
+        self._era = CancellationScope()
         self._for_one_node: set[Call] = set()
 
     @property
@@ -110,14 +110,14 @@ class Caller:
 
     def close(self) -> None:
         """Ends running calls with NotConnectedError, unless their answer has arrived."""
-        self._era.ended = Lost(NotConnectedError, "the client was closed")
+        self._era.ended = ChannelLost(NotConnectedError, "the client was closed")
         self._deadlines.close()
 
     def interrupt(self) -> None:
         """Ends running calls when their connection closes; new ones are allowed."""
         self.interruptions += 1
-        self._era.ended = Lost(UnexpectedEofError, "interrupted by the program")
-        self._era = Era()
+        self._era.ended = ChannelLost(UnexpectedEofError, "interrupted by the program")
+        self._era = CancellationScope()
 
     def move_from(self, silent: Channel) -> None:
         """Makes the calls on a channel try again, except those that would fail instead."""
@@ -130,7 +130,7 @@ class Caller:
             self._move(draining, "is draining", _may_block_elsewhere)
 
     def _move(self, channel: Channel, why: str, is_meant: Callable[[Call], bool]) -> None:
-        moved = Moved(UnexpectedEofError, f"{channel.endpoint} {why}")
+        moved = CallMoved(UnexpectedEofError, f"{channel.endpoint} {why}")
         soon = self._loop.time() + _MOVE_MIN_S
         for reply, call in self._deadlines.unanswered():
             may_retry = call.attempts < self._retry.max_attempts and call.deadline > soon
@@ -179,7 +179,7 @@ class Caller:
             return self._run(call)
         return self._watch.watch(call, self._run(call))
 
-    async def commit(self, body: Body, partition: int, copies: Copies) -> Result:
+    async def commit(self, body: Body, partition: int, copies: RepeatedCommits) -> Result:
         """Like `call`, for a write that runs once in any session, and that the program may repeat
         with the same `copies`."""
         self.home.check()
@@ -382,11 +382,11 @@ class Caller:
                 else:
                     await self._recover(call, reply)
 
-    async def _recover(self, call: Call, reply: Refusal | Lost | Expired) -> None:
+    async def _recover(self, call: Call, reply: Refusal | ChannelLost | DeadlineExpired) -> None:
         """Returns after a pause if the call should be retried; otherwise raises its error."""
-        if isinstance(reply, Expired):
+        if isinstance(reply, DeadlineExpired):
             raise self._error(call, reply)
-        if isinstance(reply, Lost):
+        if isinstance(reply, ChannelLost):
             call.may_have_run = True
             if call.era.ended is not None:
                 raise self._error(call, reply)
@@ -433,11 +433,11 @@ class Caller:
             call.copies.is_forgotten = call.may_have_run = True
         call.leave()
 
-    def _error(self, call: Call, reply: Refusal | Lost | Expired) -> FloError:
+    def _error(self, call: Call, reply: Refusal | ChannelLost | DeadlineExpired) -> FloError:
         if isinstance(reply, Refusal):
             return failures.refusal_error(call, reply)
         call.may_have_run = True
-        if isinstance(reply, Expired):
+        if isinstance(reply, DeadlineExpired):
             return failures.timeout_error(call)
         if call.era.ended is not None:
             return failures.ended_error(call, call.era.ended)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.tls import USE_TLS, handshake_error, silent_end_advice
-from flo._rpc.transport import Channel, Expired, Lost, LostCallback, Moved, Reply
+from flo._rpc.transport import CallMoved, Channel, ChannelLost, DeadlineExpired, LostCallback, Reply
 from flo._util.forks import forget, keep_from_children
 from flo._util.happy_eyeballs import create_connection, own_addresses, stays_on_machine
 from flo._util.keepalive import keep_alive
@@ -154,7 +154,7 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         self._writable = asyncio.Event()
         self._writable.set()
         self._closed = asyncio.Event()
-        self._lost = Lost(UnexpectedEofError, f"the connection to {endpoint} ended")
+        self._lost = ChannelLost(UnexpectedEofError, f"the connection to {endpoint} ended")
         self._is_encrypted = False
         self._is_closed_here = False
         self._last_received_s = 0.0
@@ -265,7 +265,9 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         return self._sent_since_bytes < _SENT_SOON_BYTES
 
     async def finish(self, reason: str) -> None:
-        ended = Lost(UnexpectedEofError, f"the connection to {self._endpoint} is closing: {reason}")
+        ended = ChannelLost(
+            UnexpectedEofError, f"the connection to {self._endpoint} is closing: {reason}"
+        )
         taking = [self._replies[request_id] for request_id in self._taking]
         for reply in taking:
             if not reply.done():
@@ -369,7 +371,7 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         """Tells the node to stop blocking for a caller that has given up, so that it takes
         nothing."""
         if request_id in self._replies and (
-            reply.cancelled() or isinstance(reply.result(), Expired | Lost)
+            reply.cancelled() or isinstance(reply.result(), DeadlineExpired | ChannelLost)
         ):
             self.send(CancelWait(request_id), CallContext(deadline_ms=_CANCEL_MS))
 
@@ -378,7 +380,7 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         caller of a request that waits may have asked its session before this took anything."""
         if not reply.done():
             return True
-        is_moved = not reply.cancelled() and isinstance(reply.result(), Moved)
+        is_moved = not reply.cancelled() and isinstance(reply.result(), CallMoved)
         return is_moved and request_id not in self._waiting
 
     def _end_taking(self, request_id: int, result: Reply, *, is_wanted: bool) -> None:
@@ -449,6 +451,6 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
 
     def _end(self, error: type[FloError], message: str) -> None:
         if self._transport is not None and not self._transport.is_closing():
-            self._lost = Lost(error, message)
+            self._lost = ChannelLost(error, message)
             self._is_closed_here = True
             self._transport.abort()

@@ -21,7 +21,7 @@ _NEVER = 0
 """In place of the id of a node that does not know the request."""
 
 
-class Roster:
+class NodeDiscovery:
     """`move` makes the blocked calls on a channel try again."""
 
     def __init__(self, router: Router, move: Callable[[Channel], None]) -> None:

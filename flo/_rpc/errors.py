@@ -1,7 +1,7 @@
 """Converts refusals and lost connections to exceptions with helpful messages."""
 
 from flo._rpc.call import Call
-from flo._rpc.transport import Lost
+from flo._rpc.transport import ChannelLost
 from flo.exceptions import (
     BadRequestError,
     ConflictError,
@@ -109,13 +109,13 @@ def key_error(call: Call, refused: UnauthorizedError) -> FloError:
     return UnauthorizedError(f"{call}: {refused}{_advice(call)}", ran=Ran.NO, outcome=call.outcome)
 
 
-def lost_error(call: Call, lost: Lost) -> FloError:
+def lost_error(call: Call, lost: ChannelLost) -> FloError:
     """The exception for a connection that was lost before the answer."""
     message = f"{call}: {lost.message} ({call.effort()})" + _advice(call)
     return lost.error(message, outcome=call.outcome)
 
 
-def ended_error(call: Call, ended: Lost) -> FloError:
+def ended_error(call: Call, ended: ChannelLost) -> FloError:
     """The exception for a call that the program itself ended."""
     return ended.error(f"{call}: {ended.message}{_advice(call)}", outcome=call.outcome)
 

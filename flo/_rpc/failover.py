@@ -26,7 +26,7 @@ ROUND_TRIP_MAX_S = 0.5
 _CONNECT_S = 0.02
 
 
-class Detours:
+class FailoverMonitor:
     """`move` makes the calls that wait on a channel try again. Requests pay nothing for this: one
     timer looks at all channels."""
 

@@ -10,7 +10,7 @@ CLOSE_S = 2.0
 """How long closing a client may wait until everything is given back."""
 
 
-class Keeper(Protocol):
+class LeaseHolder(Protocol):
     """A loop or a worker that renews leases."""
 
     @property
@@ -27,16 +27,16 @@ class Keeper(Protocol):
         ...
 
 
-class Kept:
+class HolderRegistry:
     """The keepers of one client."""
 
     def __init__(self) -> None:
-        self._keepers: set[Keeper] = set()
+        self._keepers: set[LeaseHolder] = set()
 
-    def add(self, keeper: Keeper) -> None:
+    def add(self, keeper: LeaseHolder) -> None:
         self._keepers.add(keeper)
 
-    def discard(self, keeper: Keeper) -> None:
+    def discard(self, keeper: LeaseHolder) -> None:
         self._keepers.discard(keeper)
 
     def release(self, where: tuple[bytes, ...], keys: Iterable[object]) -> None:

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from flo._rpc.call_events import CallWatch
 from flo._rpc.caller import Caller, timeout_s
 from flo._rpc.connection import Connection
-from flo._rpc.discovery import Roster
+from flo._rpc.discovery import NodeDiscovery
 from flo._rpc.endpoints import Endpoint
-from flo._rpc.failover import Detours
+from flo._rpc.failover import FailoverMonitor
 from flo._rpc.health import ClientHealth
 from flo._rpc.identity import IdentityConnector
 from flo._rpc.observer import ClientObserver, Reporter
@@ -168,9 +168,9 @@ class Link:
         if not self._router.partition_count:
             raise ProtocolError("the node knows no partitions: has its cluster been bootstrapped?")
         self.pool.start()
-        detours = Detours(self._router, self._tasks, self.caller.move_from)
+        detours = FailoverMonitor(self._router, self._tasks, self.caller.move_from)
         self._tasks.spawn(detours.watch(), "flo detours")
-        roster = Roster(self._router, self.caller.move_blocked_from)
+        roster = NodeDiscovery(self._router, self.caller.move_blocked_from)
         self._tasks.spawn(roster.watch(), "flo list of nodes")
         self._tasks.spawn(
             self._router.keep_fresh(self.caller.partition_table), "flo partition table"

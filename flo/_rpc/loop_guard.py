@@ -8,7 +8,7 @@ from flo._util.system import after_fork
 from flo.exceptions import WrongLoopError
 
 
-class Home:
+class OwningLoop:
     """The running loop, its thread and this process.
 
     `check` is for rare calls. Frequent ones compare `thread` themselves, and check that `loop` is
@@ -46,7 +46,7 @@ class Home:
             )
 
 
-_homes: WeakSet[Home] = WeakSet()
+_homes: WeakSet[OwningLoop] = WeakSet()
 
 
 def _forked() -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from flo._rpc.auth import NotYetError, WrongKeyError
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.health import NodeHealth
-from flo._rpc.transport import Channel, Lost, Reply
+from flo._rpc.transport import Channel, ChannelLost, Reply
 from flo.exceptions import ConnectionFailedError, UnauthorizedError
 from flo.wire.messages.core import CallContext, Ping
 from flo.wire.status import Ran
@@ -72,7 +72,7 @@ class PoolNode:
         return self.refused_s is not None and now < self.refused_s + REFUSED_PAUSE_S
 
 
-class Refused(NamedTuple):
+class KeyRefusal(NamedTuple):
     """A node has refused the key, and no other has accepted it."""
 
     error: UnauthorizedError
@@ -80,7 +80,7 @@ class Refused(NamedTuple):
     """How long to wait for other nodes before the error is raised."""
 
 
-def refusal_among(nodes: Mapping[Endpoint, PoolNode], now: float) -> Refused | None:
+def refusal_among(nodes: Mapping[Endpoint, PoolNode], now: float) -> KeyRefusal | None:
     """The earliest refusal of the key by a node that is not being asked again."""
     found = [
         (node.refused_s, endpoint)
@@ -92,7 +92,7 @@ def refusal_among(nodes: Mapping[Endpoint, PoolNode], now: float) -> Refused | N
     refused_s, endpoint = min(found)
     error = UnauthorizedError(f"{nodes[endpoint].error} (at {endpoint})", ran=Ran.NO)
     is_trying = any(node.connecting is not None for node in nodes.values())
-    return Refused(error, max(0.0, refused_s + _OTHERS_S - now) if is_trying else 0.0)
+    return KeyRefusal(error, max(0.0, refused_s + _OTHERS_S - now) if is_trying else 0.0)
 
 
 def connection_error(nodes: Iterable[PoolNode], message: str) -> ConnectionFailedError:
@@ -109,9 +109,9 @@ async def expect_answer(channel: Channel) -> None:
     try:
         answer = await channel.send(Ping(), PING)
     finally:
-        if answer is None or isinstance(answer, Lost):
+        if answer is None or isinstance(answer, ChannelLost):
             channel.close("it does not answer")
-    if isinstance(answer, Lost):
+    if isinstance(answer, ChannelLost):
         raise OSError(answer.message)
 
 

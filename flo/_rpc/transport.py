@@ -13,29 +13,29 @@ from flo.wire.messages.core import Body, CallContext, Result
 from flo.wire.status import Refusal
 
 
-class Lost(NamedTuple):
+class ChannelLost(NamedTuple):
     """The channel closed before the answer arrived: the request may have run."""
 
     error: type[FloError]
     message: str
 
 
-class Moved(Lost):
+class CallMoved(ChannelLost):
     """The node is silent or draining, so the call goes on at another one, and gets the same result
     there if it has a session. The channel stays open."""
 
     __slots__ = ()
 
 
-class Expired:
+class DeadlineExpired:
     """The caller's deadline passed before the answer arrived."""
 
     __slots__ = ()
 
 
-EXPIRED: Final = Expired()
+EXPIRED: Final = DeadlineExpired()
 
-Reply: TypeAlias = Result | Refusal | Lost | Expired
+Reply: TypeAlias = Result | Refusal | ChannelLost | DeadlineExpired
 
 
 class Channel(Protocol):

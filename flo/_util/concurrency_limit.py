@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 
 
-class Slots:
+class ConcurrencyLimiter:
     """`free` slots can be held at once. Cheaper than a semaphore if no call has to wait.
 
     if not slots.take():

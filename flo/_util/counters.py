@@ -5,7 +5,7 @@ from typing import TypeVar
 from flo.wire.counters import number_of
 
 
-class MayCount:
+class MaybeCounter:
     """A result with a value that may be a counter.
 
     This is no field, so that results compare and print as they did before.
@@ -23,7 +23,7 @@ class MayCount:
         return number_of(self.value) if self._is_counter else None
 
 
-_C = TypeVar("_C", bound=MayCount)
+_C = TypeVar("_C", bound=MaybeCounter)
 
 
 def marked(result: _C, *, is_counter: bool) -> _C:

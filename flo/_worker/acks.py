@@ -36,7 +36,7 @@ def token_of(key: Key) -> int:
     return key.token if isinstance(key, MessageSeq | StreamID) else 0
 
 
-class Desk:
+class Acknowledger:
     """Takes the reports of one queue or group."""
 
     def __init__(self, caller: Callable[[], Caller], where: tuple[bytes, ...], home: bytes) -> None:
@@ -99,7 +99,7 @@ class Desk:
         raise NotImplementedError
 
 
-class QueueDesk(Desk):
+class QueueAcknowledger(Acknowledger):
     """The desk of a queue."""
 
     def __init__(self, caller: Callable[[], Caller], namespace: bytes, queue: bytes) -> None:
@@ -126,7 +126,7 @@ class QueueDesk(Desk):
         return queue_messages.QueueNack(*self._where, sequences, outcome is Outcome.DEAD)
 
 
-class GroupDesk(Desk):
+class GroupAcknowledger(Acknowledger):
     """The desk of a consumer group, for one consumer; its name may be empty."""
 
     def __init__(

@@ -49,7 +49,7 @@ class Action(NamedTuple):
     options: ActionRegisterOptions
 
 
-class ActionCrew:
+class ActionWorkerLoop:
     def __init__(
         self, client: "FloClient", config: ActionWorkerOptions, actions: Mapping[str, Action]
     ) -> None:

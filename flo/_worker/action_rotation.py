@@ -11,7 +11,7 @@ from typing import Any, cast
 from flo._rpc.caller import Caller
 from flo._worker.assignments import task_of
 from flo._worker.priorities import outranked
-from flo._worker.rotation import Rotation
+from flo._worker.rotation import FunctionRotation
 from flo.action_types import TaskAssignment
 from flo.exceptions import FloError
 from flo.wire.messages.action import ActionAwait, Assignment, Awaited
@@ -28,7 +28,7 @@ class ActionRotation:
         self._namespace = namespace.encode()
         self._worker = worker.encode()
         self._actions = [each.encode() for each in actions]
-        self._rotations: dict[int, Rotation[bytes]] = {}
+        self._rotations: dict[int, FunctionRotation[bytes]] = {}
         self._latest: tuple[int, bytes] | None = None
         """The partition and the run of the latest usual take."""
 
@@ -36,7 +36,7 @@ class ActionRotation:
         partition = self._partition_of(action.encode())
         if partition not in self._rotations:
             names = (each for each in self._actions if self._partition_of(each) == partition)
-            self._rotations[partition] = Rotation(names)
+            self._rotations[partition] = FunctionRotation(names)
         self._rotations[partition].note_usual({action.encode()}, is_full=True)
         self._latest = partition, run.encode()
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from flo._validation.action_fields import name_of
 from flo._validation.checks import options_of
-from flo._worker.action_loop import Action, ActionCrew
+from flo._worker.action_loop import Action, ActionWorkerLoop
 from flo._worker.base import BaseWorker
 from flo.action_context import ActionHandler, ActionWorkerOptions
 from flo.action_types import ActionRegisterOptions
@@ -113,7 +113,7 @@ class ActionWorker(BaseWorker):
         given = options_of(options, ActionRegisterOptions)
         self._actions[name] = Action(handler, replace(given, namespace=None))
 
-    def _new_crew(self) -> ActionCrew:
+    def _new_crew(self) -> ActionWorkerLoop:
         if not self._actions:
             raise ValueError("the worker has no actions: add one with @worker.action(name)")
-        return ActionCrew(self._client, self.config, self._actions)
+        return ActionWorkerLoop(self._client, self.config, self._actions)

@@ -9,7 +9,7 @@ from flo._util.signals import listening, watching
 from flo.exceptions import FloError
 
 
-class Shift(Protocol):
+class WorkerLoopInterface(Protocol):
     """One run of a worker, from its start to its stop."""
 
     async def run(self) -> FloError | None: ...
@@ -23,7 +23,7 @@ class BaseWorker:
     """How all workers start and stop."""
 
     def __init__(self) -> None:
-        self._crew: Shift | None = None
+        self._crew: WorkerLoopInterface | None = None
         self._stopping = False
         self._ended = asyncio.Event()
         self._ended.set()
@@ -127,7 +127,7 @@ class BaseWorker:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def _new_crew(self) -> Shift:
+    def _new_crew(self) -> WorkerLoopInterface:
         raise NotImplementedError
 
     async def _work(self) -> None:

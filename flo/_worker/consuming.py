@@ -8,9 +8,9 @@ from time import perf_counter
 from flo._rpc.caller import Caller
 from flo._rpc.held_leases import CLOSE_S
 from flo._rpc.retry_loop import persist
-from flo._worker.acks import Key, QueueDesk, Report
+from flo._worker.acks import Key, QueueAcknowledger, Report
 from flo._worker.leases import Leases
-from flo._worker.prefetch import Pace
+from flo._worker.prefetch import DurationEstimator
 from flo.queue_types import DequeueResult, Message
 from flo.wire.messages.outcomes import Outcome
 
@@ -20,8 +20,8 @@ PATIENCE_S = 5.0
 _logger = logging.getLogger("flo")
 
 
-class Consumption:
-    """Implements `Keeper`.
+class ConsumedMessages:
+    """Implements `LeaseHolder`.
 
     The message in the body's hands stays leased until the body asks for the next one. A few are
     taken ahead, as many as the body can begin soon; with a `most` of 1 there are none.
@@ -30,7 +30,7 @@ class Consumption:
     def __init__(
         self,
         caller: Callable[[], Caller],
-        desk: QueueDesk,
+        desk: QueueAcknowledger,
         dequeue: Callable[[int], Awaitable[DequeueResult]],
         *,
         most: int,
@@ -43,7 +43,7 @@ class Consumption:
         self._most = most
         self._loop = asyncio.get_running_loop()
         self._leases = None if lease_ms is None else Leases(desk, lease_ms, self._on_lost)
-        self._pace = Pace()
+        self._pace = DurationEstimator()
         self._ahead: dict[int, Message] = {}
         self._in_hand: Message | None = None
         self._began_s = 0.0

@@ -8,9 +8,9 @@ from time import perf_counter
 from typing import NamedTuple, Protocol
 
 from flo._rpc.observer import ClientEvent
-from flo._worker.acks import Desk, Key, Report, token_of
+from flo._worker.acks import Acknowledger, Key, Report, token_of
 from flo._worker.leases import LEASE_MS, Filed, Leases
-from flo._worker.ordering import Lanes
+from flo._worker.ordering import OrderingGroups
 from flo.exceptions import FloError, LeaseLostError, NonRetryableError
 from flo.wire.messages.outcomes import Outcome
 from flo.worker_types import DeliveryContext
@@ -21,7 +21,7 @@ _IN_ORDER = (Outcome.BACK, Outcome.FAILED)
 _logger = logging.getLogger("flo.worker")
 
 
-class Taken(NamedTuple):
+class FetchedDelivery(NamedTuple):
     """A delivery, as a source gives it."""
 
     key: Key
@@ -33,7 +33,7 @@ class Source(Protocol):
     """Where deliveries come from."""
 
     @property
-    def desk(self) -> Desk:
+    def desk(self) -> Acknowledger:
         """Where outcomes are reported."""
         ...
 
@@ -46,7 +46,7 @@ class Source(Protocol):
         """Makes it ready, again after each outage. Raises FloError."""
         ...
 
-    async def take(self, count: int, in_hand: Container[Key]) -> Sequence[Taken]:
+    async def take(self, count: int, in_hand: Container[Key]) -> Sequence[FetchedDelivery]:
         """Waits for the first delivery; may return none. Raises FloError."""
         ...
 
@@ -59,10 +59,10 @@ class Source(Protocol):
         ...
 
 
-class Hand:
-    """A delivery in the worker's hands. Implements `Grip`."""
+class InFlightDelivery:
+    """A delivery in the worker's hands. Implements `DeliveryHandle`."""
 
-    def __init__(self, line: "Line", taken: Taken) -> None:
+    def __init__(self, line: "Consumer", taken: FetchedDelivery) -> None:
         self.line = line
         self.key, self.context, self.lane = taken
         self.taken_s = perf_counter()
@@ -98,16 +98,18 @@ class Hand:
         return f"{'message' if isinstance(self.key, int) else 'record'} {self.key}"
 
 
-class Line:
-    """Implements `Keeper`. `begin` is called with each delivery that may be handled now."""
+class Consumer:
+    """Implements `LeaseHolder`. `begin` is called with each delivery that may be handled now."""
 
-    def __init__(self, name: str, source: Source, begin: Callable[[Hand], None]) -> None:
+    def __init__(
+        self, name: str, source: Source, begin: Callable[[InFlightDelivery], None]
+    ) -> None:
         self.name = name
         self.source = source
-        self.hands: dict[Key, Hand] = {}
+        self.hands: dict[Key, InFlightDelivery] = {}
         self._begin = begin
         self._leases = Leases(source.desk, LEASE_MS, self._on_lost)
-        self._lanes: Lanes[Hand] = Lanes()
+        self._lanes: OrderingGroups[InFlightDelivery] = OrderingGroups()
         self._requests = 0
 
     @property
@@ -132,19 +134,21 @@ class Line:
             if each.lane not in early:
                 self._receive(each)
 
-    def settle(self, hand: Hand, outcome: Outcome, ms: int | None = None) -> asyncio.Future[Filed]:
+    def settle(
+        self, hand: InFlightDelivery, outcome: Outcome, ms: int | None = None
+    ) -> asyncio.Future[Filed]:
         """Reports what becomes of a delivery; what has to wait for it goes back."""
         if outcome is Outcome.HELD:
             filed = self._leases.post([Report(hand.key, outcome, LEASE_MS)])
             self._leases.hold(hand.key)
             return filed
         hand.outcome = outcome
-        behind: list[Hand] = []
+        behind: list[InFlightDelivery] = []
         if hand.lane is not None and outcome in _IN_ORDER:
             behind = self._lanes.fail(hand.lane, hand.key)
         return self._post([(hand, Report(hand.key, outcome, ms)), *map(_unseen, behind)])
 
-    def finish(self, hand: Hand, error: Exception | None) -> None:
+    def finish(self, hand: InFlightDelivery, error: Exception | None) -> None:
         """The handler has ended: reports the outcome, and begins what has waited for it."""
         if hand.is_lost:
             self._forget(hand)
@@ -155,7 +159,7 @@ class Line:
             self.settle(hand, outcome)
         self.skip(hand)
 
-    def skip(self, hand: Hand) -> None:
+    def skip(self, hand: InFlightDelivery) -> None:
         """Begins what is behind in the lane."""
         following = None if hand.lane is None else self._lanes.done(hand.lane)
         if following is not None:
@@ -190,7 +194,7 @@ class Line:
         except (FloError, TimeoutError) as error:
             _logger.warning("%s: could not leave: %s", self.name, error)
 
-    def _receive(self, taken: Taken) -> None:
+    def _receive(self, taken: FetchedDelivery) -> None:
         key = taken.key
         if token_of(key):
             self.source.desk.settles = True
@@ -203,26 +207,26 @@ class Line:
             else:
                 self._leases.post([Report(key, Outcome.DONE)])
             return
-        hand = self.hands[key] = Hand(self, taken)
+        hand = self.hands[key] = InFlightDelivery(self, taken)
         self._leases.hold(key, at_once=not self.source.is_leased)
         if hand.lane is None or self._lanes.add(hand.lane, hand):
             self._begin(hand)
 
-    def _waiting(self) -> list[Hand]:
+    def _waiting(self) -> list[InFlightDelivery]:
         return [each for each in self.hands.values() if each.task is None and not each.is_over]
 
-    def _return(self, hands: list[Hand]) -> asyncio.Future[Filed] | None:
+    def _return(self, hands: list[InFlightDelivery]) -> asyncio.Future[Filed] | None:
         """Gives back what nobody has begun."""
         return self._post([_unseen(each) for each in hands]) if hands else None
 
-    def _post(self, reports: list[tuple[Hand, Report]]) -> asyncio.Future[Filed]:
+    def _post(self, reports: list[tuple[InFlightDelivery, Report]]) -> asyncio.Future[Filed]:
         for hand, report in reports:
             hand.outcome = report.outcome
         filed = self._leases.post([report for _, report in reports])
         filed.add_done_callback(partial(self._on_filed, [hand for hand, _ in reports]))
         return filed
 
-    def _on_filed(self, hands: list[Hand], filed: asyncio.Future[Filed]) -> None:
+    def _on_filed(self, hands: list[InFlightDelivery], filed: asyncio.Future[Filed]) -> None:
         for hand in hands:
             self._forget(hand)
         first = hands[0]
@@ -249,15 +253,15 @@ class Line:
         elif not hand.is_asking:
             hand.task.cancel()
 
-    def _forget(self, hand: Hand) -> None:
+    def _forget(self, hand: InFlightDelivery) -> None:
         if self.hands.get(hand.key) is hand:
             del self.hands[hand.key]
 
 
-def lease_lost(hand: Hand) -> LeaseLostError:
+def lease_lost(hand: InFlightDelivery) -> LeaseLostError:
     """The error for a delivery that another consumer has got."""
     return LeaseLostError(f"{hand}: its lease expired, and another consumer has received it")
 
 
-def _unseen(hand: Hand) -> tuple[Hand, Report]:
+def _unseen(hand: InFlightDelivery) -> tuple[InFlightDelivery, Report]:
     return hand, Report(hand.key, Outcome.UNSEEN)

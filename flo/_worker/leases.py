@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeAlias
 
 from flo._rpc.retry_loop import PAUSES
-from flo._worker.acks import Desk, Key, Report, token_of
+from flo._worker.acks import Acknowledger, Key, Report, token_of
 from flo.exceptions import FloError
 from flo.wire.limits import GROUP_IDS_MAX
 from flo.wire.messages.outcomes import Outcome
@@ -22,7 +22,7 @@ Filed: TypeAlias = tuple[Key, ...] | FloError
 """The deliveries that another consumer has got since, or why the reports were refused for good."""
 
 
-class _Post(NamedTuple):
+class _ReportBatch(NamedTuple):
     reports: Sequence[Report]
     filed: asyncio.Future[Filed]
 
@@ -35,14 +35,14 @@ class Leases:
     `on_lost` is told of a lease that another consumer has got.
     """
 
-    def __init__(self, desk: Desk, lease_ms: int, on_lost: Callable[[Key], None]) -> None:
+    def __init__(self, desk: Acknowledger, lease_ms: int, on_lost: Callable[[Key], None]) -> None:
         self._desk = desk
         self._lease_ms = lease_ms
         self._on_lost = on_lost
         self._loop = asyncio.get_running_loop()
         self._held: dict[Key, Key] = {}
         self._due: set[Key] = set()
-        self._posts: list[_Post] = []
+        self._posts: list[_ReportBatch] = []
         self._sender: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
 
@@ -66,7 +66,7 @@ class Leases:
         """Reports outcomes, in this order; the future never raises."""
         self.release(report.key for report in reports)
         filed: asyncio.Future[Filed] = self._loop.create_future()
-        self._posts.append(_Post(reports, filed))
+        self._posts.append(_ReportBatch(reports, filed))
         self._send_soon()
         return filed
 
@@ -114,7 +114,7 @@ class Leases:
         finally:
             self._sender = None
 
-    async def _report(self, posts: list[_Post], renewals: list[Key]) -> FloError | None:
+    async def _report(self, posts: list[_ReportBatch], renewals: list[Key]) -> FloError | None:
         """Returns an error if another try may help."""
         reports = [report for post in posts for report in post.reports]
         reports += [Report(key, Outcome.HELD, self._lease_ms) for key in renewals]
@@ -138,7 +138,7 @@ class Leases:
                 self._on_lost(key)
         return None
 
-    def _next_posts(self) -> list[_Post]:
+    def _next_posts(self) -> list[_ReportBatch]:
         """As many as fit into a request, at least one."""
         count = size = 0
         for post in self._posts:

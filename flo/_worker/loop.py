@@ -8,12 +8,12 @@ from functools import partial
 from time import perf_counter
 from typing import NamedTuple
 
-from flo._rpc.held_leases import Kept
+from flo._rpc.held_leases import HolderRegistry
 from flo._rpc.observer import Reporter
 from flo._rpc.retry_loop import PAUSES
 from flo._worker.handler import NotAsyncError, cancelled, run_handler, too_long
-from flo._worker.inflight import Hand, Line, Source, lease_lost
-from flo._worker.prefetch import Pace
+from flo._worker.inflight import Consumer, InFlightDelivery, Source, lease_lost
+from flo._worker.prefetch import DurationEstimator
 from flo.exceptions import FloError, LeaseLostError, ValidationError
 from flo.wire.messages.outcomes import Outcome
 from flo.worker_types import DeliveryContext
@@ -26,7 +26,7 @@ LEAVE_S = 5.0
 _logger = logging.getLogger("flo.worker")
 
 
-class Measures(NamedTuple):
+class WorkerLimits(NamedTuple):
     """How much a crew does at once, takes at a time, and how many seconds a handler may take."""
 
     concurrency: int
@@ -34,16 +34,16 @@ class Measures(NamedTuple):
     limit_s: float
 
 
-class Crew:
+class WorkerLoop:
     """One run of a worker."""
 
     def __init__(
         self,
         handler: Callable[[DeliveryContext], Awaitable[None]],
         sources: Mapping[str, Source],
-        measures: Measures,
+        measures: WorkerLimits,
         *,
-        kept: Kept,
+        kept: HolderRegistry,
         reporter: Reporter,
     ) -> None:
         """`sources` are by the name that the log has for their work."""
@@ -51,15 +51,15 @@ class Crew:
         self._measures = measures
         self._kept = kept
         self._reporter = reporter
-        self._lines = [Line(name, source, self._begin) for name, source in sources.items()]
+        self._lines = [Consumer(name, source, self._begin) for name, source in sources.items()]
         self._pollers: list[asyncio.Task[None]] = []
         self._tasks: asyncio.TaskGroup | None = None
         self._owner: asyncio.Task[object] | None = None
         """The task of `run`. The worker cancels all handlers only if this is cancelled too."""
         self._cancelled_before = 0
-        self._ready: deque[Hand] = deque()
-        self._running: dict[Hand, float] = {}
-        self._pace = Pace()
+        self._ready: deque[InFlightDelivery] = deque()
+        self._running: dict[InFlightDelivery, float] = {}
+        self._pace = DurationEstimator()
         self._news = asyncio.Event()
         self._failure: FloError | None = None
         self._misuse: ValidationError | None = None
@@ -96,7 +96,7 @@ class Crew:
         """Whether this is the task of a running handler."""
         return any(hand.task is task for hand in self._running)
 
-    async def _poll(self, line: Line) -> None:
+    async def _poll(self, line: Consumer) -> None:
         failures = 0
         has_begun = False
         while True:
@@ -119,7 +119,7 @@ class Crew:
             await asyncio.sleep(pause_s)
         self.stop()
 
-    async def _room(self, line: Line) -> int:
+    async def _room(self, line: Consumer) -> int:
         """How much to take: no more than can begin soon. Waits until that is something."""
         while (room := self._room_now(line)) < 1:
             self._news.clear()
@@ -131,7 +131,7 @@ class Crew:
                     each.unload(PATIENCE_S)
         return min(room, self._measures.batch_size)
 
-    def _room_now(self, line: Line) -> int:
+    def _room_now(self, line: Consumer) -> int:
         concurrency, batch_size, _ = self._measures
         ahead = 0
         if line.source.takes_ahead:
@@ -145,7 +145,7 @@ class Crew:
         share = -(-room // len(self._lines))
         return min(share, most)
 
-    def _begin(self, hand: Hand) -> None:
+    def _begin(self, hand: InFlightDelivery) -> None:
         self._ready.append(hand)
         self._start_ready()
 
@@ -159,7 +159,7 @@ class Crew:
                 name = f"{hand.line.name} {hand.key}"
                 hand.task = self._tasks.create_task(self._handle(hand), name=name)
 
-    async def _handle(self, hand: Hand) -> None:
+    async def _handle(self, hand: InFlightDelivery) -> None:
         began_s = self._running[hand]
         try:
             error = await self._run_handler(hand)
@@ -180,7 +180,7 @@ class Crew:
         line.finish(hand, error)
         self._start_ready()
 
-    async def _run_handler(self, hand: Hand) -> Exception | None:
+    async def _run_handler(self, hand: InFlightDelivery) -> Exception | None:
         if self._misuse is not None:
             return self._misuse
         limit_s = self._measures.limit_s
@@ -197,7 +197,7 @@ class Crew:
             return TimeoutError(too_long(limit_s)) if is_late else error
         return lease_lost(hand) if hand.is_lost else None
 
-    def _refuse_handler(self, line: Line) -> ValidationError:
+    def _refuse_handler(self, line: Consumer) -> ValidationError:
         """Ends the worker: with each message it would do the work, and then fail."""
         name = getattr(self._handler, "__qualname__", repr(self._handler))
         self._misuse = ValidationError(

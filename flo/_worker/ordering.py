@@ -11,7 +11,7 @@ from typing import Generic, NamedTuple, TypeVar
 _T = TypeVar("_T")
 
 
-class _Break(NamedTuple):
+class _GroupFailure(NamedTuple):
     """A failure in a lane: what failed, and the last request that may have been answered before
     the server knew of it; None until it knows."""
 
@@ -19,12 +19,12 @@ class _Break(NamedTuple):
     request: int | None = None
 
 
-class Lanes(Generic[_T]):
+class OrderingGroups(Generic[_T]):
     """The pieces of work in each lane; the first of each is being done."""
 
     def __init__(self) -> None:
         self._lanes: dict[int, deque[_T]] = {}
-        self._breaks: dict[int, _Break] = {}
+        self._breaks: dict[int, _GroupFailure] = {}
 
     def accepts(self, lane: int, keys: Sequence[Hashable], request: int) -> bool:
         """Whether what a request has delivered of a lane, with these keys, comes in order."""
@@ -54,13 +54,13 @@ class Lanes(Generic[_T]):
 
     def fail(self, lane: int, key: Hashable) -> list[_T]:
         """The first of a lane has failed: returns what was behind it."""
-        self._breaks[lane] = _Break(key)
+        self._breaks[lane] = _GroupFailure(key)
         return self._cut(lane)
 
     def know(self, lane: int, key: Hashable, request: int) -> None:
         """The server knows of a failure; `request` is the last one that was begun before."""
-        if self._breaks.get(lane) == _Break(key):
-            self._breaks[lane] = _Break(key, request)
+        if self._breaks.get(lane) == _GroupFailure(key):
+            self._breaks[lane] = _GroupFailure(key, request)
 
     def clear(self) -> list[_T]:
         """Returns everything that waits for another one."""

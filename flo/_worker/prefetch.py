@@ -5,7 +5,7 @@ AHEAD_S = 0.5
 _WEIGHT = 0.2
 
 
-class Pace:
+class DurationEstimator:
     """The time that a piece of work takes, mostly by the latest ones."""
 
     def __init__(self) -> None:

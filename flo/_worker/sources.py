@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from flo._rpc.observer import ClientEvent, MessageHandled, RecordHandled
 from flo._worker.acks import Key, Report
-from flo._worker.inflight import Taken
+from flo._worker.inflight import FetchedDelivery
 from flo._worker.leases import LEASE_MS
 from flo.queue_types import Delivery, DequeueOptions
 from flo.stream_types import FIRST_ID, StreamGroupReadOptions, StreamID, StreamRecord
@@ -38,7 +38,7 @@ class QueueSource:
         info = await self._client.queue.info(self._config.queue)
         self.takes_ahead = info.delivery is not Delivery.CONSUME
 
-    async def take(self, count: int, _in_hand: Container[Key]) -> Sequence[Taken]:
+    async def take(self, count: int, _in_hand: Container[Key]) -> Sequence[FetchedDelivery]:
         queue, namespace = self._config.queue, self._client.namespace
         options = DequeueOptions(block_ms=self._config.block_ms, visibility_ms=LEASE_MS)
         found = await self._client.queue._take(
@@ -48,7 +48,7 @@ class QueueSource:
             returns=self._config.return_on_disconnect,
         )
         return [
-            Taken(message.seq, QueueContext(message, namespace, queue))
+            FetchedDelivery(message.seq, QueueContext(message, namespace, queue))
             for message in found.messages
         ]
 
@@ -84,7 +84,7 @@ class StreamSource:
         self._is_member = True
         self._recovered_at_s = 0.0
 
-    async def take(self, count: int, in_hand: Container[Key]) -> Sequence[Taken]:
+    async def take(self, count: int, in_hand: Container[Key]) -> Sequence[FetchedDelivery]:
         now = asyncio.get_running_loop().time()
         if not self._recovered_at_s or now - self._recovered_at_s > RECOVER_INTERVAL_S:
             if self._config.redeliver_pending_on_reconnect:
@@ -122,7 +122,7 @@ class StreamSource:
         runs = groupby((entry.id for entry in pending), in_hand.__contains__)
         return [list(run) for is_in_hand, run in runs if not is_in_hand]
 
-    async def _claim_missed(self, count: int) -> list[Taken]:
+    async def _claim_missed(self, count: int) -> list[FetchedDelivery]:
         """Asks for these once more, and for nothing that is in hand."""
         run = self._missed[0]
         some = min(count, len(run))
@@ -132,15 +132,15 @@ class StreamSource:
             self._missed.popleft()
         return self._taken(claimed.records)
 
-    async def _claim_idle(self, start: StreamID, count: int) -> list[Taken]:
+    async def _claim_idle(self, start: StreamID, count: int) -> list[FetchedDelivery]:
         min_idle_ms = self._config.claim_min_idle_ms
         claimed = await self._client.stream.group_claim(*self._place, min_idle_ms, start, count)
         self._idle_from = None if claimed.done else claimed.next_cursor
         return self._taken(claimed.records)
 
-    def _taken(self, records: list[StreamRecord]) -> list[Taken]:
+    def _taken(self, records: list[StreamRecord]) -> list[FetchedDelivery]:
         namespace = self._client.namespace
         return [
-            Taken(each.id, StreamContext(each, namespace, *self._place), each.lane)
+            FetchedDelivery(each.id, StreamContext(each, namespace, *self._place), each.lane)
             for each in records
         ]

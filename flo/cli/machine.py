@@ -20,7 +20,7 @@ from flo.cli.common.processes import Backoff, describe_exit
 from flo.cli.common.terminal import echo
 
 if TYPE_CHECKING:
-    from cluster.assembly.machine import Roster
+    from cluster.assembly.machine import MemberNumbers
     from cluster.config.node import NodeConfig
 
 logger = logging.getLogger("flo.node")
@@ -28,7 +28,7 @@ logger = logging.getLogger("flo.node")
 
 def supervise(
     config: "NodeConfig",
-    roster: "Roster",
+    roster: "MemberNumbers",
     arguments: Sequence[str],
     signals: StopSignals,
     notify: Callable[[str], None],
@@ -53,7 +53,7 @@ class Supervisor:
     def __init__(
         self,
         config: "NodeConfig",
-        roster: "Roster",
+        roster: "MemberNumbers",
         arguments: Sequence[str],
         notify: Callable[[str], None],
     ) -> None:

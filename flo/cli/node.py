@@ -21,9 +21,9 @@ from flo.cli.config.display import to_toml
 from flo.cli.config.errors import ConfigurationError
 from flo.cli.config.load import (
     DEFAULT,
-    Chosen,
     Configuration,
-    Given,
+    ResolvedValue,
+    SettingSources,
     load,
     settings_of,
     unknown_variables,
@@ -120,7 +120,7 @@ def node_command(
 
 def _run(
     config: "NodeConfig",
-    given: Given,
+    given: SettingSources,
     chosen: Configuration,
     member: tuple[int, int] | None,
     signals: StopSignals,
@@ -160,11 +160,11 @@ def _check_machine(config: "NodeConfig", numbers: Sequence[int], chosen: Configu
         raise ConfigurationError(_with_sources(error, chosen)) from error
 
 
-def _refuse_pipes(given: Given, chosen: Configuration) -> None:
+def _refuse_pipes(given: SettingSources, chosen: Configuration) -> None:
     """A member would not find the pipe, or would wait for it forever."""
-    files = [Chosen(given.config_file, CONFIG_FLAG)]
+    files = [ResolvedValue(given.config_file, CONFIG_FLAG)]
     if given.config_file is None:
-        files = [Chosen(given.environment.get(CONFIG_ENVIRONMENT), CONFIG_ENVIRONMENT)]
+        files = [ResolvedValue(given.environment.get(CONFIG_ENVIRONMENT), CONFIG_ENVIRONMENT)]
     files += [chosen[row.place] for row in settings_of(NODE_TABLES) if row.metavar == "FILE"]
     for path, source in files:
         is_pipe = str(path).startswith(_DESCRIPTORS)

@@ -16,15 +16,15 @@ from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.functions._runtime import refusals, saga, steps
-from flo.functions._runtime.marking import mark_of_call, mark_of_values
+from flo.functions._runtime.fingerprints import mark_of_call, mark_of_values
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.arguments import backoff_ms, id_of, name_of, span_ms
 from flo.functions._store.event_records import event_name, listen_of, new_event
 from flo.functions._store.gateway import UNSET_PRIORITY, name_of_target, result_codec, verify_input
-from flo.functions._store.step_marks import Mark
+from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.values import UNKNOWN, annotated, codec_of
 from flo.functions.app import Function, In, Out
-from flo.functions.outbox import Letter, Outbox, letter_of
+from flo.functions.outbox import Outbox, UnsentMessage, letter_of
 from flo.functions.run import Run, message_of
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run_ids import format_id
@@ -47,7 +47,7 @@ class Context:
             await ctx.step(print, "How was your first day?")
     """
 
-    def __init__(self, replay: Replay, rules: steps.Rules) -> None:
+    def __init__(self, replay: Replay, rules: steps.StepOptions) -> None:
         self._replay = replay
         self._rules = rules
 
@@ -118,7 +118,7 @@ class Context:
                 await ctx.options(attempts=2, timeout="30s").step(print, "hello")
         """
         old = self._rules
-        rules = steps.Rules(
+        rules = steps.StepOptions(
             old.attempts if attempts is None else within("attempts", attempts, 1, U32_MAX),
             old.backoff_ms if backoff is None else backoff_ms(backoff),
             old.timeout_ms if timeout is None else span_ms("timeout", timeout, 1),
@@ -588,17 +588,19 @@ class Context:
         """
         self._replay.journal.outcome = name_of("outcome", outcome)
 
-    def _place(self, kind: StepKind, name: str, mark: Mark | None = None) -> steps.Place:
+    def _place(
+        self, kind: StepKind, name: str, mark: StepFingerprint | None = None
+    ) -> steps.StepHeader:
         return steps.place_of(self._replay, kind, self._rules.name or name, mark)
 
-    def _mark(self, *values: object) -> Mark:
+    def _mark(self, *values: object) -> StepFingerprint:
         return mark_of_values(values, self._replay.secrets)
 
-    def _mark_of(self, code: object, work: "partial[Any]") -> Mark:
+    def _mark_of(self, code: object, work: "partial[Any]") -> StepFingerprint:
         is_named = self._rules.name is not None or isinstance(code, Function)
         return mark_of_call(work, self._replay.secrets, is_named=is_named)
 
-    def _post(self, letter: Letter) -> str:
+    def _post(self, letter: UnsentMessage) -> str:
         place = self._place(StepKind.POST, letter.name, self._mark(*letter.given))
         if letter.verify is not None:
             steps.admit(self._replay, place, letter.verify)

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from flo.exceptions import ValidationError
-from flo.functions._runtime.scope import NOT_ENTERED, Running, running
+from flo.functions._runtime.scope import NOT_ENTERED, RunningAttempt, running
 from flo.functions._store.progress_values import encode_progress
 from flo.wire.messages.run_ids import format_id
 
@@ -32,7 +32,7 @@ class CurrentRun:
 
     __slots__ = ("_running", "_scope")
 
-    def __init__(self, found: Running) -> None:
+    def __init__(self, found: RunningAttempt) -> None:
         self._running = found
         self._scope = found.scope
 

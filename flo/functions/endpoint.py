@@ -120,14 +120,14 @@ class FunctionEndpoint:
         return self._route
 
     async def _announce(self) -> "Ownership":
-        from flo.functions._runtime.blocked import Blocks, unblock_untried
+        from flo.functions._runtime.blocked import BlockedRuns, unblock_untried
         from flo.functions._runtime.ownership import Ownership
 
         await self._open()
         gateway, functions = self._client.runs._gateway, list(self._app.functions.values())
         ownership = Ownership(gateway, map(_as_pushed, functions), self._id, self._url)
         await ownership.announce_all()
-        await unblock_untried(gateway, functions, Blocks())
+        await unblock_untried(gateway, functions, BlockedRuns())
         return ownership
 
     async def _open(self) -> None:

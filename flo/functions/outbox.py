@@ -42,7 +42,7 @@ _FRAMING_BYTES = 16
 _MARK_BYTES = 48
 
 
-class Letter(NamedTuple):
+class UnsentMessage(NamedTuple):
     """A post before it leaves."""
 
     name: str
@@ -61,7 +61,7 @@ class Letter(NamedTuple):
     inherits_priority: bool = False
     """It starts a run for which the program has given no priority."""
 
-    def of(self, *given: object) -> "Letter":
+    def of(self, *given: object) -> "UnsentMessage":
         return self._replace(given=given)
 
     def may_listen(self, gateway: Gateway) -> bool:
@@ -84,7 +84,7 @@ def letter_of(
     receipt: str = "",
     *,
     inherits: bool = False,
-) -> Letter:
+) -> UnsentMessage:
     try:
         size = len(encode_post(post)[1]) + _FRAMING_BYTES
         size += _MARK_BYTES if isinstance(post, RunStart) else 0
@@ -94,16 +94,16 @@ def letter_of(
         raise ValueTooLargeError(
             f"{name} of {size} bytes: an outbox takes values of at most {DATA_BYTES_MAX}. Split it"
         )
-    return Letter(name, post, size, target, receipt, inherits_priority=inherits)
+    return UnsentMessage(name, post, size, target, receipt, inherits_priority=inherits)
 
 
-class Letters:
+class UnsentMessages:
     """The posts of one commit."""
 
     def __init__(self, gateway: Gateway, check_open: Callable[[], None]) -> None:
         self._gateway = gateway
         self._check_open = check_open
-        self._letters: list[Letter] = []
+        self._letters: list[UnsentMessage] = []
         self._size = 0
         self.outbox = Outbox(gateway, self._add)
 
@@ -116,7 +116,7 @@ class Letters:
         end = await gateway.events.end() if needs_end else b""
         return tuple(letter.post_after(gateway, end) for letter in letters)
 
-    def _add(self, letter: Letter) -> str:
+    def _add(self, letter: UnsentMessage) -> str:
         self._check_open()
         if letter.verify is not None and is_strict(letter.target):
             letter.verify()
@@ -131,8 +131,8 @@ class Letters:
         return letter.receipt
 
 
-class _Part:
-    def __init__(self, gateway: Gateway, add: Callable[[Letter], str]) -> None:
+class _OutboxSection:
+    def __init__(self, gateway: Gateway, add: Callable[[UnsentMessage], str]) -> None:
         self._gateway = gateway
         self._add = add
 
@@ -141,7 +141,7 @@ class _Part:
         return encoded, encode_key(encoded, name, what)
 
 
-class KVOutbox(_Part):
+class KVOutbox(_OutboxSection):
     """Unconditional key-value writes of a transactional outbox, available as `outbox.kv`."""
 
     def put(self, key: str | bytes, value: Payload, options: PutOptions | None = None) -> None:
@@ -184,7 +184,7 @@ class KVOutbox(_Part):
         self._add(letter_of(f"kv.incr {text_of(post.key)}", post).of(options.delta))
 
 
-class QueueOutbox(_Part):
+class QueueOutbox(_OutboxSection):
     """Queue writes of a transactional outbox, available as `outbox.queue`."""
 
     def enqueue(self, queue: str, payload: Payload, options: EnqueueOptions | None = None) -> None:
@@ -202,7 +202,7 @@ class QueueOutbox(_Part):
         self._add(letter_of(f"queue.enqueue {queue}", post).of(payload))
 
 
-class StreamOutbox(_Part):
+class StreamOutbox(_OutboxSection):
     """Stream writes of a transactional outbox, available as `outbox.stream`."""
 
     def append(
@@ -226,7 +226,7 @@ class StreamOutbox(_Part):
         self._add(letter_of(f"stream.append {stream}", post).of(payload))
 
 
-class Outbox(_Part):
+class Outbox(_OutboxSection):
     """A transactional outbox for writes to any partition: `txn.outbox` or `ctx.outbox`.
 
     Its methods buffer writes, and are not awaited. The writes are committed with the transaction,
@@ -238,7 +238,7 @@ class Outbox(_Part):
             txn.outbox.queue.enqueue("receipts", {"order": 7})
     """
 
-    def __init__(self, gateway: Gateway, add: Callable[[Letter], str]) -> None:
+    def __init__(self, gateway: Gateway, add: Callable[[UnsentMessage], str]) -> None:
         super().__init__(gateway, add)
         self.kv = KVOutbox(gateway, add)
         self.queue = QueueOutbox(gateway, add)

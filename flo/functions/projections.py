@@ -11,8 +11,8 @@ from flo.argument_types import Duration
 from flo.exceptions import RequestTimeoutError, UnauthorizedError, ValidationError
 from flo.functions._sourcing import projection_rows as rows
 from flo.functions._sourcing.log import sequence_of
-from flo.functions._sourcing.projection_feed import Chase, key_of
-from flo.functions._sourcing.projection_rows import GLOBAL, MANAGED, SQL, Stored
+from flo.functions._sourcing.projection_feed import CatchUpWaiter, key_of
+from flo.functions._sourcing.projection_rows import GLOBAL, MANAGED, SQL, StoredProjection
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store.arguments import span_ms
 from flo.functions._store.gateway import Gateway
@@ -210,7 +210,7 @@ def _name_of(projection: object) -> str:
     return projection
 
 
-def _managed(stored: Stored) -> Stored:
+def _managed(stored: StoredProjection) -> StoredProjection:
     name, _, mode, *_ = stored.definition
     if mode != MANAGED:
         remedy = "query it with QuerySQLProjection" if mode == SQL else "give it initial="
@@ -218,8 +218,10 @@ def _managed(stored: Stored) -> Stored:
     return stored
 
 
-async def _fresh(core: Projections, stored: Stored, key: str, wait_ms: int) -> Stored:
-    chase = Chase(core, stored, (await core.log.info()).last, key)
+async def _fresh(
+    core: Projections, stored: StoredProjection, key: str, wait_ms: int
+) -> StoredProjection:
+    chase = CatchUpWaiter(core, stored, (await core.log.info()).last, key)
     with suppress(TimeoutError):
         async with asyncio.timeout(wait_ms / 1000):
             while not await chase.has_arrived():
@@ -239,7 +241,7 @@ async def _fresh(core: Projections, stored: Stored, key: str, wait_ms: int) -> S
     )
 
 
-async def _info(core: Projections, stored: Stored) -> ProjectionInfo:
+async def _info(core: Projections, stored: StoredProjection) -> ProjectionInfo:
     definition, progress, behind, done = stored.definition, stored.progress, None, None
     rebuild = progress.rebuild if progress.is_rebuilding and definition.mode != SQL else None
     if definition.mode != SQL:

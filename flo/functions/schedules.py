@@ -8,7 +8,13 @@ from typing import Any
 from flo._rpc.caller import Caller
 from flo.exceptions import NotFoundError
 from flo.functions._store.gateway import Gateway, name_of_target
-from flo.functions._store.schedules import Memo, Place, Stored, run_of_slot, slots_of
+from flo.functions._store.schedules import (
+    Memo,
+    ScheduleLocation,
+    StoredSchedule,
+    run_of_slot,
+    slots_of,
+)
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import Function
 from flo.functions.run import Run
@@ -103,7 +109,7 @@ class ScheduleOperations:
                 print((await client.schedules.run(schedule.function)).id)
         """
         gateway, name = self._gateway, name_of_target(function)
-        stored, _ = await Place(gateway, name).read()
+        stored, _ = await ScheduleLocation(gateway, name).read()
         data = self._needed(name, stored).schedule.input
         body = gateway.new_start(text_of(name), None)._replace(input=data)
         await gateway.start(text_of(name), body)
@@ -125,12 +131,16 @@ class ScheduleOperations:
         await self._change(function, lambda _: None)
 
     async def _change(
-        self, function: Function[Any, Any] | str, decide: Callable[[Stored], Stored | None]
+        self,
+        function: Function[Any, Any] | str,
+        decide: Callable[[StoredSchedule], StoredSchedule | None],
     ) -> bool:
         name = name_of_target(function)
-        return await Place(self._gateway, name).change(lambda old: decide(self._needed(name, old)))
+        return await ScheduleLocation(self._gateway, name).change(
+            lambda old: decide(self._needed(name, old))
+        )
 
-    def _needed(self, name: bytes, stored: Stored | None) -> Stored:
+    def _needed(self, name: bytes, stored: StoredSchedule | None) -> StoredSchedule:
         if stored is None:
             raise NotFoundError(
                 f"{text_of(name)!r} has no schedule in namespace"
@@ -141,7 +151,7 @@ class ScheduleOperations:
         return stored
 
     async def _info(self, name: bytes) -> ScheduleInfo | None:
-        place = Place(self._gateway, name)
+        place = ScheduleLocation(self._gateway, name)
         stored, _ = await place.read()
         if stored is None:
             return None

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from flo._validation.checks import within
-from flo._worker.base import BaseWorker, Shift
+from flo._worker.base import BaseWorker, WorkerLoopInterface
 from flo.exceptions import ValidationError
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store.arguments import labels_of, name_of
@@ -106,11 +106,11 @@ class FunctionWorker(BaseWorker):
         ):
             await super()._work()
 
-    def _new_crew(self) -> Shift:
+    def _new_crew(self) -> WorkerLoopInterface:
         # Imported late: most programs only start runs.
         from flo.functions._runtime.host import Host
-        from flo.functions._runtime.loop import Crew
+        from flo.functions._runtime.loop import WorkerLoop
 
         host = Host(self._gateway, self._id, self._concurrency)
         host.state = self._state
-        return Crew(host, self._app, self._labels, self._metadata, self._monitor)
+        return WorkerLoop(host, self._app, self._labels, self._metadata, self._monitor)

@@ -18,10 +18,10 @@ from flo.jobs._calling import blocking, pause
 from flo.jobs._errors import FlowliDriverError, refusing
 from flo.jobs._records import AcquiredJob, JobError, JobRecord, ScheduleRecord
 from flo.jobs._transports import (
+    AsyncTransport,
+    BlockingTransport,
     ChangedError,
     Command,
-    InLoop,
-    InThread,
     Transaction,
     Transport,
     in_turns,
@@ -283,8 +283,8 @@ def flo_driver(
         )
     run = partial(run_on_flo, Gateway(inner._open_caller, namespace))
     if isinstance(client, FloClient):
-        return KeyDriver("flo", InLoop(run), prefix)
-    return KeyDriver("flo", InThread(lambda each: client._runner.run(run(each))), prefix)
+        return KeyDriver("flo", AsyncTransport(run), prefix)
+    return KeyDriver("flo", BlockingTransport(lambda each: client._runner.run(run(each))), prefix)
 
 
 def redis_driver(client: "redis.Redis | redis.asyncio.Redis", *, prefix: str = "default") -> Driver:
@@ -310,6 +310,8 @@ def redis_driver(client: "redis.Redis | redis.asyncio.Redis", *, prefix: str = "
         return await run_on_redis(client.connection_pool, transaction)
 
     if isinstance(client, redis.asyncio.Redis):
-        transport = InLoop(in_turns(run, client.connection_pool.max_connections))
+        transport = AsyncTransport(in_turns(run, client.connection_pool.max_connections))
         return KeyDriver("redis", transport, prefix, REDIS_RETRY_S)
-    return KeyDriver("redis", InThread(lambda each: blocking(run(each))), prefix, REDIS_RETRY_S)
+    return KeyDriver(
+        "redis", BlockingTransport(lambda each: blocking(run(each))), prefix, REDIS_RETRY_S
+    )

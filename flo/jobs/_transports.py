@@ -44,7 +44,7 @@ class Transport(Protocol):
         """Raises ChangedError, FloError."""
 
 
-class InLoop:
+class AsyncTransport:
     """For an asynchronous client, which only its own event loop may use."""
 
     def __init__(self, run: Callable[[Transaction[Any]], Any]) -> None:
@@ -84,7 +84,7 @@ def in_turns(
     return run_in_turn
 
 
-class InThread:
+class BlockingTransport:
     """For a blocking client."""
 
     def __init__(self, run: Callable[[Transaction[Any]], Any]) -> None:

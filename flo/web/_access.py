@@ -5,7 +5,7 @@ from dataclasses import asdict
 from flo._validation.names import decode_key
 from flo.key_types import KeyChange, NewKey
 from flo.web._answers import Document, cursor_of
-from flo.web._inputs import REQUIRED, Choice, Field, Flag, Name, Pattern, Record, Span
+from flo.web._inputs import REQUIRED, Choice, Duration, Field, Flag, Name, Pattern, Record
 from flo.web._route import ANY_KEY, PAGE, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, words
 from flo.wire.limits import NAMESPACE_BYTES_MAX
@@ -103,7 +103,7 @@ async def list_api_keys(request: Request) -> Document:
         _NAME,
         Field("allow", Choice(*RIGHTS), "Each permission includes those before it.", REQUIRED),
         Field("namespace", Name(NAMESPACE_BYTES_MAX), "The only one it reaches; without it, all."),
-        Field("expires", Span(KEY_TTL_MS_MAX, least_ms=1), "It ends after this time."),
+        Field("expires", Duration(KEY_TTL_MS_MAX, least_ms=1), "It ends after this time."),
         Field("keep_open", Flag(), "An open cluster keeps serving clients without a key.", False),
     ),
     answer=record(name=TEXT, key=TEXT, **_CHANGE),

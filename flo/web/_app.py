@@ -26,14 +26,14 @@ from flo.web._answers import (
     problem_of,
     shown,
 )
-from flo.web._guard import Guard
+from flo.web._context import AppContext
+from flo.web._guard import OriginGuard
 from flo.web._inputs import REQUIRED, Record, query_of
-from flo.web._load import Load
-from flo.web._node import HostNode, Visitor
+from flo.web._load import InFlightLimiter
+from flo.web._node import HostNode, HttpCaller
 from flo.web._openapi import document_of
 from flo.web._route import NO_KEY, Request, Route
 from flo.web._routing import Router, path_of
-from flo.web._site import Site
 from flo.web._table import FILES, TABLE
 from flo.wire.messages.redis import DATABASES
 
@@ -80,8 +80,8 @@ def create_app(
     """
     if min(body_bytes_max, requests_max, address_requests_max) < 1:
         raise ValueError("body_bytes_max, requests_max and address_requests_max are at least 1")
-    site = Site(client, node, _description, body_bytes_max)
-    load = Load(requests_max, address_requests_max)
+    site = AppContext(client, node, _description, body_bytes_max)
+    load = InFlightLimiter(requests_max, address_requests_max)
     return App(site, tuple(origins), hosts, load)
 
 
@@ -97,13 +97,13 @@ class _GoneError(Exception):
 class App:
     def __init__(
         self,
-        site: Site,
+        site: AppContext,
         origins: tuple[str, ...],
         hosts: Iterable[str],
-        load: Load,
+        load: InFlightLimiter,
     ) -> None:
         self._site = site
-        self._guard = Guard(origins, hosts)
+        self._guard = OriginGuard(origins, hosts)
         self._load = load
         self._find = Router([*TABLE, *FILES]).find
         self._common: Headers = (*_ALWAYS, (b"vary", b"Origin")) if origins else _ALWAYS
@@ -157,7 +157,7 @@ class App:
 
     def _admit(self, scope: Message, headers: dict[bytes, bytes]) -> tuple[Route, Request] | Answer:
         """All checks that need no body. Raises ProblemError."""
-        visitor: Visitor | None = scope.get("flo.visitor")
+        visitor: HttpCaller | None = scope.get("flo.visitor")
         any_host = visitor is not None and visitor.is_key_required
         host, origin = headers.get(b"host"), headers.get(b"origin")
         if (objection := self._guard.objection(host, origin, any_host=any_host)) is not None:

@@ -16,10 +16,10 @@ from flo.web._answers import (
     encoded,
     not_found,
 )
+from flo.web._context import AppContext
 from flo.web._inputs import REQUIRED, Field, Integer
-from flo.web._route import ANY_KEY, NO_KEY, PAGE, Raw, Request, Routes
+from flo.web._route import ANY_KEY, NO_KEY, PAGE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, NUMBER, TEXT, array, nullable, page, record, told, words
-from flo.web._site import Site
 from flo.wire.limits import U64_MAX
 from flo.wire.messages.access import ADMIN
 
@@ -166,7 +166,7 @@ async def get_ready(request: Request) -> Document | Answer:
     return Answer(503, [*JSON_HEADERS, (b"retry-after", b"1")], body)
 
 
-async def _issues_of_cluster(site: Site) -> list[str]:
+async def _issues_of_cluster(site: AppContext) -> list[str]:
     try:
         if not site.is_open:
             await site.open()
@@ -180,7 +180,7 @@ async def _issues_of_cluster(site: Site) -> list[str]:
 @routes.add(
     "GET /metrics",
     "Metrics for Prometheus.",
-    answer=Raw(
+    answer=RawBody(
         "OpenMetrics if Accept asks for it.", ("text/plain", "application/openmetrics-text")
     ),
     is_local=True,
@@ -197,7 +197,7 @@ async def get_metrics(request: Request) -> Answer:
 @routes.add(
     "GET /openapi.json",
     "Describes all routes.",
-    answer=Raw("OpenAPI 3.1.", (JSON,)),
+    answer=RawBody("OpenAPI 3.1.", (JSON,)),
     is_local=True,
     right=ANY_KEY,
 )

@@ -14,7 +14,7 @@ from flo.stream_types import (
 )
 from flo.streams import group_name
 from flo.web._answers import Document, malformed, not_found
-from flo.web._inputs import REQUIRED, Field, Integer, ListOf, Name, Record, Span
+from flo.web._inputs import REQUIRED, Duration, Field, Integer, ListOf, Name, Record
 from flo.web._queues import ASKED, REMOVED
 from flo.web._route import ALL, LIMIT, PAUSE, WAIT, Request, Routes
 from flo.web._rows import rows_after
@@ -187,7 +187,7 @@ async def nack_records(request: Request) -> Document:
     body=Record(
         _IDS,
         _HOLDER,
-        Field("extend", Span(LEASE_MS_MAX), "From now; without it, the group's setting."),
+        Field("extend", Duration(LEASE_MS_MAX), "From now; without it, the group's setting."),
     ),
     answer=ASKED,
 )
@@ -204,7 +204,7 @@ async def touch_records(request: Request) -> Document:
     body=Record(
         _CONSUMER,
         Field("ids", ListOf(ID, _CLAIMED_IDS_MAX), "The records, in place of from and count."),
-        Field("idle", Span(LEASE_MS_MAX, least_ms=1), "Only if delivered so long ago.", 1),
+        Field("idle", Duration(LEASE_MS_MAX, least_ms=1), "Only if delivered so long ago.", 1),
         FROM,
         _COUNT._replace(default=None),
     ),

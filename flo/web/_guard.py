@@ -9,7 +9,7 @@ _SHOWN_MAX = 100
 _HOSTS_KEPT = 64
 
 
-class Guard:
+class OriginGuard:
     """Checks the Host and Origin headers of requests.
 
     origins: sites whose pages may send requests, as "https://shop.example".

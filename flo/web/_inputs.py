@@ -82,7 +82,7 @@ class Flag(Kind):
         return given
 
 
-class Yes(Kind):
+class TrueFlag(Kind):
     def __init__(self) -> None:
         self.schema = {"type": "boolean", "const": True}
         self.wanted = "true, or leave it out"
@@ -147,7 +147,7 @@ class Pattern(Kind):
         return text
 
 
-class Span(Pattern):
+class Duration(Pattern):
     """A duration with its unit; the value is milliseconds."""
 
     def __init__(self, most_ms: int, *, least_ms: int = 0) -> None:

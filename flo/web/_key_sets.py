@@ -30,7 +30,7 @@ from flo.web._answers import (
 from flo.web._conditions import tag_of
 from flo.web._inputs import REQUIRED, Field, Flag, Integer, ListOf, Name, Record, value_in
 from flo.web._keys import BY, ETAG, FAILED, KEY, TTL, VERSION, versioned
-from flo.web._route import PAGE, PREFIX, STALE, Raw, Request, Routes
+from flo.web._route import PAGE, PREFIX, STALE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, record, told, value
 from flo.wire.limits import HISTORY_ENTRIES_MAX, JSON_PATH_BYTES_MAX, MGET_KEYS_MAX
 from flo.wire.messages.access import READ
@@ -144,7 +144,7 @@ async def get_history(request: Request) -> Document:
     "GET /v1/json/{key}",
     "Returns a part of a JSON document.",
     query=(_PATH,),
-    answer=Raw("The part, as it is stored.", (JSON,)),
+    answer=RawBody("The part, as it is stored.", (JSON,)),
     answer_headers=ETAG,
 )
 async def get_json(request: Request) -> Answer:
@@ -160,7 +160,7 @@ async def get_json(request: Request) -> Answer:
     "PUT /v1/json/{key}",
     "Sets a part of a JSON document.",
     query=(_PATH,),
-    body=Raw("The part.", (JSON,)),
+    body=RawBody("The part.", (JSON,)),
     answer=record(version=INTEGER),
     answer_headers=ETAG,
 )

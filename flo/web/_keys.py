@@ -33,18 +33,18 @@ from flo.web._answers import (
 )
 from flo.web._conditions import IF_MATCH, matches, tag_of, version_in
 from flo.web._events import event, following
-from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, Span, Text
-from flo.web._route import STALE, WAIT, Raw, Request, Routes
+from flo.web._inputs import REQUIRED, Choice, Duration, Field, Flag, Integer, Name, Text
+from flo.web._route import STALE, WAIT, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, nullable, record
 from flo.wire.counters import COUNTER_MARK, number_of
 from flo.wire.limits import I64_MAX, I64_MIN, TTL_MS_MAX, U64_MAX
-from flo.wire.messages.kv_watch import KvChange, KvChanges, KvPlace, KvWatch
+from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCursor
 
 KEY = Field("key", Name(), "The key, slashes included.", REQUIRED)
-TTL = Field("ttl", Span(TTL_MS_MAX), "The time to live; 0 is for ever.", 0)
+TTL = Field("ttl", Duration(TTL_MS_MAX), "The time to live; 0 is for ever.", 0)
 BY = Field("by", Integer(I64_MIN, I64_MAX), "The amount.", 1)
 VERSION = Integer(0, U64_MAX)
-FAILED = {412: Raw("A condition did not hold.", (PROBLEM,))}
+FAILED = {412: RawBody("A condition did not hold.", (PROBLEM,))}
 ETAG = {"ETag": "The version, in quotes."}
 _EVENTS = EVENTS.encode()
 
@@ -66,13 +66,13 @@ routes = Routes("Keys", KEY)
         ),
         Field("Last-Event-ID", Text(), "For events: the version that is known."),
     ),
-    answer=Raw("The value.", (BYTES, EVENTS)),
+    answer=RawBody("The value.", (BYTES, EVENTS)),
     answer_headers={
         **ETAG,
         "Flo-Expires-Ms": "With expires, and for HEAD: the milliseconds that the key still lives.",
         "Flo-Counter": "The number, if the value is a counter.",
     },
-    others={304: Raw("The version is still the same.", ()), **FAILED},
+    others={304: RawBody("The version is still the same.", ()), **FAILED},
 )
 async def get_key(request: Request) -> Answer | Events:
     client, key, args, headers = request.client, request.names[0], request.args, request.headers
@@ -125,11 +125,11 @@ async def _changed(client: FloClient, key: str, known: bytes, wait_ms: int) -> G
             return found
 
 
-def _place_at(version: int) -> KvPlace:
-    return KvPlace(version, version, 0, None)
+def _place_at(version: int) -> KvWatchCursor:
+    return KvWatchCursor(version, version, 0, None)
 
 
-async def _watch(client: FloClient, key: str, place: KvPlace, wait_ms: int) -> KvChanges:
+async def _watch(client: FloClient, key: str, place: KvWatchCursor, wait_ms: int) -> KvChanges:
     """One call of `kv.watch`, whose loop would hide both outages and quiet times."""
     caller, namespace = client._open_caller(), client.kv._default_namespace
     name = encode_key(namespace, key)
@@ -167,7 +167,7 @@ def _event_of(change: KvChange) -> bytes:
     "Stores the body.",
     query=(TTL, Field("if", Choice("present", "absent"), "Only if the key is so.")),
     headers=(IF_MATCH, Field("If-None-Match", Choice("*"), "Only where nothing is.")),
-    body=Raw("The value, whatever its content type."),
+    body=RawBody("The value, whatever its content type."),
     answer=record(version=INTEGER),
     answer_headers=ETAG,
     others=FAILED,

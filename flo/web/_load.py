@@ -3,7 +3,7 @@
 from flo.web._answers import ProblemError
 
 
-class Load:
+class InFlightLimiter:
     """Counts the requests under way."""
 
     def __init__(self, most: int, address_most: int) -> None:

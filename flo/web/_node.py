@@ -6,7 +6,7 @@ Denial: TypeAlias = tuple[int, str, str]
 """Status, code and detail of a problem."""
 
 
-class Connected(TypedDict):
+class ConnectionInfo(TypedDict):
     """One client connection."""
 
     id: int
@@ -35,7 +35,7 @@ class Sample(TypedDict):
     p99_ms: float | None
 
 
-class Visitor(Protocol):
+class HttpCaller(Protocol):
     """Who sends a request. A node puts it into the ASGI scope as "flo.visitor"."""
 
     @property
@@ -87,7 +87,7 @@ class HostNode(Protocol):
         """The last hour, oldest first."""
         ...
 
-    def clients(self) -> list[Connected]:
+    def clients(self) -> list[ConnectionInfo]:
         """This node's connections, oldest first."""
         ...
 

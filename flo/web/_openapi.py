@@ -6,7 +6,7 @@ from http import HTTPStatus
 from flo._version import __version__
 from flo.web._answers import JSON, PROBLEM, Document
 from flo.web._inputs import REQUIRED, Field, ListOf, Record, Schema
-from flo.web._route import ANY_KEY, NO_KEY, Raw, Route
+from flo.web._route import ANY_KEY, NO_KEY, RawBody, Route
 from flo.web._schemas import INTEGER, TEXT, record, told, words
 from flo.wire.messages.access import RIGHT_NAMES
 
@@ -61,7 +61,9 @@ def _operation(route: Route) -> Document:
             for name, about in route.answer_headers.items()
         }
     problems = _PROBLEMS if route.needs == NO_KEY else _PROBLEMS | _DENIALS
-    answers |= {status: _answer(0, Raw(about, (PROBLEM,))) for status, about in problems.items()}
+    answers |= {
+        status: _answer(0, RawBody(about, (PROBLEM,))) for status, about in problems.items()
+    }
     found: Document = {
         "operationId": route.handler.__name__,
         "summary": route.summary,
@@ -100,13 +102,13 @@ def _parameter(field: Field, place: str) -> Document:
     }
 
 
-def _answer(status: int, answer: Schema | Raw) -> Document:
-    if not isinstance(answer, Raw):
+def _answer(status: int, answer: Schema | RawBody) -> Document:
+    if not isinstance(answer, RawBody):
         return {"description": HTTPStatus(status).phrase, "content": {JSON: {"schema": answer}}}
     return {"description": answer.about, **({"content": _content(answer)} if answer.types else {})}
 
 
-def _content(body: Raw) -> Document:
+def _content(body: RawBody) -> Document:
     schemas = {JSON: {}, PROBLEM: {"$ref": "#/components/schemas/Problem"}}
     binary = {"type": "string", "format": "binary"}
     return {kind: {"schema": schemas.get(kind, binary)} for kind in body.types}

@@ -16,8 +16,8 @@ from flo.queue_types import (
     QueueTouchOptions,
 )
 from flo.web._answers import Document, cursor_of, malformed, not_found, value_fields
-from flo.web._inputs import REQUIRED, Field, Flag, Integer, ListOf, Name, Record, Span
-from flo.web._route import ALL, FORCE, LIMIT, PAGE, PAUSE, PREFIX, WAIT, Raw, Request, Routes
+from flo.web._inputs import REQUIRED, Duration, Field, Flag, Integer, ListOf, Name, Record
+from flo.web._route import ALL, FORCE, LIMIT, PAGE, PAUSE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._rows import rows_after
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
 from flo.wire.limits import (
@@ -32,7 +32,7 @@ from flo.wire.messages.access import ADMIN
 from flo.wire.messages.export import Kind
 
 _DETAILS_AT_ONCE = 16
-_LEASE = Span(LEASE_MS_MAX, least_ms=1)
+_LEASE = Duration(LEASE_MS_MAX, least_ms=1)
 _SEQS = Field("seqs", ListOf(Integer(0, U64_MAX), QUEUE_SEQUENCES_MAX), "The messages.", REQUIRED)
 _COUNTS = {
     "queue": TEXT,
@@ -147,10 +147,10 @@ async def delete_queue(request: Request) -> Document:
     "Enqueues the body.",
     query=(
         Field("priority", Integer(0, U8_MAX), "The lowest is delivered first.", 0),
-        Field("delay", Span(TTL_MS_MAX), "It is delivered after this time.", 0),
+        Field("delay", Duration(TTL_MS_MAX), "It is delivered after this time.", 0),
         Field("dedup", Name(255), "A message with the same one within five minutes is skipped."),
     ),
-    body=Raw("The payload, whatever its content type."),
+    body=RawBody("The payload, whatever its content type."),
     answer=record({"repeated": told(FLAG, "With dedup: whether it was skipped.")}, seq=INTEGER),
 )
 async def enqueue(request: Request) -> Document:

@@ -31,7 +31,7 @@ from flo.web._inputs import (
     value_in,
 )
 from flo.web._keys import FAILED, TTL
-from flo.web._route import ANY_KEY, LIMIT, PAGE, Raw, Request, Routes
+from flo.web._route import ANY_KEY, LIMIT, PAGE, RawBody, Request, Routes
 from flo.web._schemas import (
     FLAG,
     INTEGER,
@@ -223,7 +223,7 @@ async def touch_redis_key(request: Request) -> Document:
 @routes.add(
     f"GET {AT}/strings/{{key}}",
     "Returns a string.",
-    answer=Raw("The value."),
+    answer=RawBody("The value."),
     answer_headers={"Flo-Expires-Ms": "The milliseconds until the key expires, if it does."},
     in_database=True,
 )
@@ -240,7 +240,7 @@ async def get_string(request: Request) -> Answer:
     f"PUT {AT}/strings/{{key}}",
     "Stores the body as a string, in place of any value.",
     query=(TTL, Field("if", Choice("present", "absent"), "Only if the key is so.")),
-    body=Raw("The value, whatever its content type."),
+    body=RawBody("The value, whatever its content type."),
     answer=record(ttl_ms=nullable(INTEGER)),
     others=FAILED,
     in_database=True,

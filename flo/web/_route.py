@@ -6,9 +6,20 @@ from typing import Any, NamedTuple, TypeAlias, TypedDict, Unpack
 
 from flo.client import FloClient
 from flo.web._answers import BYTES, JSON, Answer, Document, Events
-from flo.web._inputs import REQUIRED, Cursor, Field, Flag, Integer, Name, Record, Schema, Span, Yes
-from flo.web._node import HostMachine, Visitor
-from flo.web._site import Site
+from flo.web._context import AppContext
+from flo.web._inputs import (
+    REQUIRED,
+    Cursor,
+    Duration,
+    Field,
+    Flag,
+    Integer,
+    Name,
+    Record,
+    Schema,
+    TrueFlag,
+)
+from flo.web._node import HostMachine, HttpCaller
 from flo.wire.limits import LEASE_MS_MAX, NAMESPACE_BYTES_MAX, WAIT_MS_MAX
 from flo.wire.messages.access import ADMIN, READ, WRITE
 
@@ -17,15 +28,15 @@ NO_KEY = -1
 """In place of a right."""
 
 NAMESPACE = Field("namespace", Name(NAMESPACE_BYTES_MAX, least=0), "Without it, default.")
-WAIT = Field("wait", Span(WAIT_MS_MAX), "Holds the answer back until there is one.", 0)
+WAIT = Field("wait", Duration(WAIT_MS_MAX), "Holds the answer back until there is one.", 0)
 STALE = Field("stale", Flag(), "Asks the nearest replica, whose answer may be old.", False)
 PREFIX = Field("prefix", Name(least=0), "Only names that begin with this.", "")
 LIMIT = Field("limit", Integer(1, 1000), "At most so many.", 100)
 CURSOR = Field("cursor", Cursor(), "The cursor of the page before.")
 PAGE = (LIMIT, CURSOR)
 FORCE = Field("force", Flag(), "Also if it is not empty.", False)
-PAUSE = Field("delay", Span(LEASE_MS_MAX), "They are delivered again after this time.", 0)
-ALL = Field("all", Yes(), "All dead letters.")
+PAUSE = Field("delay", Duration(LEASE_MS_MAX), "They are delivered again after this time.", 0)
+ALL = Field("all", TrueFlag(), "All dead letters.")
 
 
 class Request:
@@ -34,7 +45,7 @@ class Request:
 
     __slots__ = ("args", "body", "client", "headers", "is_head", "names", "port", "site", "visitor")
 
-    site: Site
+    site: AppContext
     client: FloClient
     names: list[Any]
     args: Mapping[str, Any]
@@ -43,7 +54,7 @@ class Request:
     is_head: bool
     port: int
     """The one that the client has connected to; 0 if it is unknown."""
-    visitor: Visitor | None
+    visitor: HttpCaller | None
     """None outside a node, where the client's key decides."""
 
     def readable(self) -> frozenset[bytes] | None:
@@ -65,7 +76,7 @@ class Request:
 Handler: TypeAlias = Callable[[Request], Awaitable[Document | Answer | Events]]
 
 
-class Raw(NamedTuple):
+class RawBody(NamedTuple):
     """A body that the handler takes or gives as bytes."""
 
     about: str
@@ -74,9 +85,9 @@ class Raw(NamedTuple):
 
 class Details(TypedDict, total=False):
     query: tuple[Field, ...]
-    body: Record | Raw
-    answer: Schema | Raw
-    others: Mapping[int, Schema | Raw]
+    body: Record | RawBody
+    answer: Schema | RawBody
+    others: Mapping[int, Schema | RawBody]
     headers: tuple[Field, ...]
     answer_headers: Mapping[str, str]
     is_global: bool
@@ -95,9 +106,9 @@ class Route:
     group: str
     names: tuple[Field, ...]
     query: tuple[Field, ...] = ()
-    body: Record | Raw | None = None
-    answer: Schema | Raw = field(default_factory=lambda: Raw("", (JSON,)))
-    others: Mapping[int, Schema | Raw] = field(default_factory=dict)
+    body: Record | RawBody | None = None
+    answer: Schema | RawBody = field(default_factory=lambda: RawBody("", (JSON,)))
+    others: Mapping[int, Schema | RawBody] = field(default_factory=dict)
     """Further answers that are no problems, by status."""
     headers: tuple[Field, ...] = ()
     """The headers that the handler reads and checks."""

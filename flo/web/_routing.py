@@ -8,28 +8,28 @@ from flo.web._inputs import unquoted
 from flo.web._route import Route
 
 
-class _Place:
+class _TrieNode:
     __slots__ = ("any", "fixed", "methods", "rest")
 
     def __init__(self) -> None:
-        self.fixed: dict[bytes, _Place] = {}
-        self.any: _Place | None = None
-        self.rest: _Place | None = None
+        self.fixed: dict[bytes, _TrieNode] = {}
+        self.any: _TrieNode | None = None
+        self.rest: _TrieNode | None = None
         self.methods: dict[str, Route] = {}
 
-    def after(self, segment: str) -> "_Place":
+    def after(self, segment: str) -> "_TrieNode":
         if segment == "{key}":
-            self.rest = self.rest or _Place()
+            self.rest = self.rest or _TrieNode()
             return self.rest
         if segment.startswith("{"):
-            self.any = self.any or _Place()
+            self.any = self.any or _TrieNode()
             return self.any
-        return self.fixed.setdefault(segment.encode(), _Place())
+        return self.fixed.setdefault(segment.encode(), _TrieNode())
 
 
 class Router:
     def __init__(self, routes: Iterable[Route]) -> None:
-        self._root = _Place()
+        self._root = _TrieNode()
         for route in routes:
             place = self._root
             for segment in route.path.split("/"):

@@ -6,7 +6,7 @@ from flo.functions.run_types import RunEntry
 from flo.web import _json
 from flo.web._answers import JSON, Document, cursor_of, malformed, value_fields
 from flo.web._inputs import REQUIRED, Field, Flag, Integer, Name
-from flo.web._route import PAGE, Raw, Request, Routes
+from flo.web._route import PAGE, RawBody, Request, Routes
 from flo.web._runs import RUN, handle_of
 from flo.web._schemas import FLAG, INTEGER, TEXT, nullable, page, record, told, value
 from flo.wire.run_terms import STEPS_MAX
@@ -65,7 +65,7 @@ def _entry(entry: RunEntry) -> Document:
     "POST /v1/runs/{run}/steps/{step}/patch",
     "Makes a step a success with the body as its output.",
     query=(Field("reason", Name(REASON_BYTES_MAX, least=0), "The history keeps it.", ""),),
-    body=Raw("The output.", (JSON,)),
+    body=RawBody("The output.", (JSON,)),
     answer=record(id=TEXT, patched=told(INTEGER, "The number of the step.")),
 )
 async def patch_step(request: Request) -> Document:

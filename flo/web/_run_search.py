@@ -5,7 +5,7 @@ from struct import Struct
 
 from flo._validation.names import encode_text
 from flo.functions._history.conversions import listed_fields, status_of
-from flo.functions._search.bulk import PAGE_RUNS, Bulk, BulkCancel, BulkRetry, Position
+from flo.functions._search.bulk import PAGE_RUNS, BulkCancel, BulkOperation, BulkRetry, Position
 from flo.functions._search.filters import (
     FILTER_STATES,
     TIME_MS_MAX,
@@ -107,7 +107,7 @@ async def cancel_runs(request: Request) -> Document:
     return await _page(bulk, *_read_cursor(request), args["limit"])
 
 
-async def _page(bulk: Bulk, began_ms: int, position: Position, limit: int) -> Document:
+async def _page(bulk: BulkOperation, began_ms: int, position: Position, limit: int) -> Document:
     cursor = None
     if (following := await bulk.page(position, limit)) is not None:
         function, partition = following.source

@@ -13,8 +13,8 @@ from flo.functions.run import Run
 from flo.functions.run_types import STATES, RunDetails, RunStep
 from flo.web import _json
 from flo.web._answers import JSON, Document, cursor_of, value_fields
-from flo.web._inputs import REQUIRED, Field, Integer, Kind, Name, Pattern, Span
-from flo.web._route import PAGE, PREFIX, WAIT, Raw, Request, Routes
+from flo.web._inputs import REQUIRED, Duration, Field, Integer, Kind, Name, Pattern
+from flo.web._route import PAGE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._schemas import (
     FLAG,
     INTEGER,
@@ -57,7 +57,7 @@ class Labels(Kind):
 _NAME = Name(NAME_BYTES_MAX)
 _START = (
     Field("key", _NAME, "The same key is the same run."),
-    Field("delay", Span(TTL_MS_MAX), "It begins after this time.", 0),
+    Field("delay", Duration(TTL_MS_MAX), "It begins after this time.", 0),
     Field("priority", Integer(0, U8_MAX), "The highest is taken first.", DEFAULT_PRIORITY),
     Field("labels", Labels(), "A JSON object: only for a worker with these labels."),
 )
@@ -180,7 +180,7 @@ def _function(parts: list[FunctionInfo]) -> Document:
     "POST /v1/functions/{function}/runs",
     "Starts a run with the body as its input.",
     query=_START,
-    body=Raw("The input, or nothing.", (JSON,)),
+    body=RawBody("The input, or nothing.", (JSON,)),
     answer=record(id=TEXT, existed=told(FLAG, "A run with this key was there.")),
 )
 async def start_run(request: Request) -> Document:
@@ -260,7 +260,7 @@ async def get_result(request: Request) -> Document:
 @routes.add(
     "POST /v1/runs/{run}/messages/{message}",
     "Sends the body to a run.",
-    body=Raw("The message, or nothing.", (JSON,)),
+    body=RawBody("The message, or nothing.", (JSON,)),
     answer=record(id=TEXT, sent=TEXT),
 )
 async def send_message(request: Request) -> Document:
@@ -330,7 +330,7 @@ async def list_actions(request: Request) -> Document:
     "POST /v1/actions/{action}/invoke",
     "Starts a run of an action; the routes of runs tell its status.",
     query=_START,
-    body=Raw("The input, whatever its content type."),
+    body=RawBody("The input, whatever its content type."),
     answer=record(id=TEXT),
 )
 async def invoke_action(request: Request) -> Document:

@@ -31,7 +31,7 @@ from flo.web._answers import (
 )
 from flo.web._events import event, following
 from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, RecordId
-from flo.web._route import FORCE, LIMIT, PAGE, PREFIX, WAIT, Raw, Request, Routes
+from flo.web._route import FORCE, LIMIT, PAGE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
 from flo.wire.limits import APPEND_RECORDS_MAX, HEADERS_MAX, RETENTION_MAX, STREAM_PARTITIONS_MAX
 from flo.wire.messages import stream as wire
@@ -162,7 +162,7 @@ async def delete_stream(request: Request) -> Document:
     "POST /v1/streams/{stream}/records",
     "Appends the body; headers `Flo-Header-NAME` become its headers.",
     query=(Field("key", Name(), "Records with the same key go to one partition."), _PARTITION),
-    body=Raw(f"The payload. With {LINES}, each line is a record.", (BYTES, LINES)),
+    body=RawBody(f"The payload. With {LINES}, each line is a record.", (BYTES, LINES)),
     answer=record(id=told(TEXT, "That of the first record."), ids=array(TEXT)),
 )
 async def append(request: Request) -> Document:
@@ -243,7 +243,7 @@ async def read_records(request: Request) -> Document:
         Field("format", Choice("payload", "json"), "With json, the data is the whole record."),
     ),
     headers=(Field("Last-Event-ID", ID, "Resumes after this id, in place of from and tail."),),
-    answer=Raw("An event for each record.", (EVENTS,)),
+    answer=RawBody("An event for each record.", (EVENTS,)),
 )
 async def follow(request: Request) -> Events:
     _check_start(request)

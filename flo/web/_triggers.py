@@ -17,7 +17,7 @@ from flo.functions._store.event_records import (
 from flo.web import _json
 from flo.web._answers import JSON, Document, ProblemError, cursor_of, malformed
 from flo.web._inputs import REQUIRED, Field, Name
-from flo.web._route import PAGE, Raw, Request, Routes
+from flo.web._route import PAGE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told
 from flo.wire.messages.engine_terms import EVENTS
 from flo.wire.messages.run_ids import format_id
@@ -134,7 +134,7 @@ def _event(stored: StreamRecord) -> Document | None:
     "POST /v1/events/{event}",
     "Emits an event with the body as its data.",
     query=(Field("key", _NAME, "For 24 hours, the same name and key are the same event."),),
-    body=Raw("The data, or nothing.", (JSON,)),
+    body=RawBody("The data, or nothing.", (JSON,)),
     answer=record(
         id=TEXT,
         runs=_STARTED,

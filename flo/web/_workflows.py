@@ -20,7 +20,7 @@ from flo.web._answers import (
     value_fields,
 )
 from flo.web._inputs import REQUIRED, Choice, Field, Integer, Name
-from flo.web._route import PAGE, Raw, Request, Routes
+from flo.web._route import PAGE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, nullable, page, record, told, value, words
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run import FunctionList, RunGet
@@ -97,7 +97,7 @@ async def list_workflows(request: Request) -> Document:
 @routes.add(
     "PUT /v1/workflows/{workflow}",
     "Deploys the body as the newest definition.",
-    body=Raw("YAML or JSON, whatever its content type.", (_YAML,)),
+    body=RawBody("YAML or JSON, whatever its content type.", (_YAML,)),
     answer=record(workflow=TEXT),
 )
 async def put_workflow(request: Request) -> Document:
@@ -109,7 +109,7 @@ async def put_workflow(request: Request) -> Document:
     "GET /v1/workflows/{workflow}",
     "Returns a definition as it was deployed.",
     query=(_VERSION, _REVISION),
-    answer=Raw("The definition.", (_YAML,)),
+    answer=RawBody("The definition.", (_YAML,)),
 )
 async def get_workflow(request: Request) -> Answer:
     name, serial = await _revision(request)
@@ -121,7 +121,7 @@ async def get_workflow(request: Request) -> Answer:
     "GET /v1/workflows/{workflow}/program",
     "Returns a definition as the engine has read it.",
     query=(_VERSION, _REVISION),
-    answer=Raw("An object whose fields may change with its `format`.", (JSON,)),
+    answer=RawBody("An object whose fields may change with its `format`.", (JSON,)),
 )
 async def get_program(request: Request) -> Answer:
     name, serial = await _revision(request)
@@ -195,7 +195,7 @@ async def enable_workflow(request: Request) -> Document:
         Field("name", _NAME, "A name that stands for the run's id."),
         _VERSION,
     ),
-    body=Raw("The input; without one, {}.", (JSON,)),
+    body=RawBody("The input; without one, {}.", (JSON,)),
     answer=record(run=told(TEXT, "Its name, or else its id.")),
 )
 async def start_workflow(request: Request) -> Document:
@@ -273,7 +273,7 @@ async def get_workflow_history(request: Request) -> Document:
 @routes.add(
     "POST /v1/workflow-runs/{run}/signals/{signal}",
     "Sends the body to a run as a signal.",
-    body=Raw("The payload, or nothing.", (JSON,)),
+    body=RawBody("The payload, or nothing.", (JSON,)),
     answer=record(run=TEXT, sent=TEXT),
 )
 async def signal_workflow(request: Request) -> Document:

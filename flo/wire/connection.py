@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from flo.wire.client import Answer, ClientConnection, encode_request
 from flo.wire.codec.answers import encode_answer, encode_refusal
-from flo.wire.codec.oversized import DISCARDED_BYTES_MAX, Oversized
+from flo.wire.codec.oversized import DISCARDED_BYTES_MAX, OversizedRequest
 from flo.wire.codec.payload import EMPTY_PAYLOAD, split_payload, split_table_payload
 from flo.wire.codec.tlv import has_own_tag, read_context
 from flo.wire.errors import ProtocolError, refused
@@ -130,7 +130,7 @@ class ServerConnection:
         self._variants = variants or None
         self._buffer = FrameBuffer()
         self._closed = False
-        self._oversized: Oversized | None = None
+        self._oversized: OversizedRequest | None = None
         """The frame that is being read past."""
         self._payload_bytes_max = max_frame_bytes - HEADER_BYTES
         self._import_bytes_max = self._payload_bytes_max + max_value_bytes
@@ -173,7 +173,7 @@ class ServerConnection:
             most = self._import_limit() if code == _IMPORT else self._payload_bytes_max
             if magic != MAGIC or not 1 <= version <= 2 or length > most:
                 if magic == MAGIC and 1 <= version <= 2 and self._may_read_past(length):
-                    self._oversized = Oversized(joined[at : at + HEADER_BYTES])
+                    self._oversized = OversizedRequest(joined[at : at + HEADER_BYTES])
                     return joined[at + HEADER_BYTES :]
                 return self._end(items, _no_frame(joined[at:end], most))
             if end > size:
@@ -201,7 +201,7 @@ class ServerConnection:
         return length <= self._payload_bytes_max + DISCARDED_BYTES_MAX
 
     def _read_past(
-        self, oversized: Oversized, data: bytes, items: list[Request | Rejected]
+        self, oversized: OversizedRequest, data: bytes, items: list[Request | Rejected]
     ) -> bytes:
         """Discards bytes of a frame that is too long, and refuses it at its end. Returns what
         follows."""

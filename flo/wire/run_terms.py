@@ -93,7 +93,7 @@ class StepKind(IntEnum):
     POST = 6
     """Marks posts as made, so that a replay leaves them out."""
     EVENT = 7
-    """An event with the step's name ends it. While it is open, its output is a `Listen`."""
+    """An event with the step's name ends it. While it is open, its output is a `EventWait`."""
 
 
 class StepStatus(IntEnum):

@@ -13,11 +13,11 @@ import pytest
 from websockets.asyncio.client import connect
 
 from bench.harness.local_cluster import LocalCluster
-from cluster.engine.host.auth import GatePorter
+from cluster.engine.host.auth import GateAuthenticator
 from cluster.engine.host.child import ChildEngine
 from cluster.engine.host.ipc import Inbox, Outbox
 from cluster.engine.host.key_replica import KeyCopy, KeySender
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from cluster.gate.grants import ApiKey, KeyTable
 from cluster.testing import HOST, HeldPorts
 from flo import FloClient
@@ -154,7 +154,7 @@ async def test_an_engine_goes_on_when_keys_come_and_a_removal_waits_for_it(tmp_p
 
 
 async def test_a_copy_refuses_until_it_has_the_keys_and_never_holds_up_its_node():
-    gate = Gate(secret=SECRET)
+    gate = AccessGate(secret=SECRET)
     many = [ApiKey(f"k{n}", digest_of(b"%d" % n), READ, b"") for n in range(KEYS_MAX)]
     ours, theirs = socket.socketpair()
     with ours, theirs:
@@ -165,7 +165,9 @@ async def test_a_copy_refuses_until_it_has_the_keys_and_never_holds_up_its_node(
 
         def denial(key, host="192.0.2.1", **more):
             given = {"is_encrypted": False, **more}
-            visit = GatePorter(copy.gate).enter((host, 1), ("192.0.2.2", 2), lambda: None, **given)
+            visit = GateAuthenticator(copy.gate).enter(
+                (host, 1), ("192.0.2.2", 2), lambda: None, **given
+            )
             found = (key and visit.present(key)) or visit.refuse(READ, b"a", "this")
             return found and found.code
 

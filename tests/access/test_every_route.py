@@ -14,9 +14,9 @@ import redis
 from click.testing import CliRunner
 
 from cluster.assembly.status import build
-from cluster.doors.resp.table import GROUPS
 from cluster.engine.ironflow.catalog import call_of
 from cluster.engine.ironflow.routes import ROUTES
+from cluster.protocols.resp.table import GROUPS
 from cluster.testing import HOST
 from flo.cli import main
 from flo.web._table import FILES, TABLE

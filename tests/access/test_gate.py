@@ -10,7 +10,7 @@ from cluster import ConfigError, NodeConfig
 from cluster.config.access import trusted_networks_of
 from cluster.gate import refusals
 from cluster.gate.callers import UNKNOWN, Origin, origin_of
-from cluster.gate.gate import WRONG_KEYS_MAX, Gate
+from cluster.gate.gate import WRONG_KEYS_MAX, AccessGate
 from cluster.gate.grants import ApiKey, KeyTable, table_of_json
 from flo._util.api_keys import digest_of, root_key
 from flo.wire.messages.access import ADMIN, READ, WRITE
@@ -33,7 +33,7 @@ def key(name, right=WRITE, scope=b"", **more):
 
 
 def closed(*keys, **settings):
-    gate = Gate(**settings)
+    gate = AccessGate(**settings)
     gate.set_table(KeyTable(1, True, keys))
     return gate
 
@@ -50,7 +50,7 @@ TABLES = st.tuples(st.booleans(), st.lists(st.sampled_from(KEYS), unique=True))
 
 @given(st.lists(TABLES, max_size=6))
 def test_every_caller_has_the_rights_of_the_present_table(tables):
-    gate, ended = Gate(), []
+    gate, ended = AccessGate(), []
     callers = {}
     for name in (*"abcd", "unknown", None):
         callers[name] = gate.enter("flo", FAR, lambda name=name: ended.append(name))
@@ -73,7 +73,7 @@ def test_every_caller_has_the_rights_of_the_present_table(tables):
 
 
 def test_a_caller_that_has_left_is_forgotten():
-    gate, ended = Gate(), []
+    gate, ended = AccessGate(), []
     gate.enter("flo", FAR, lambda: ended.append(1)).leave()
     gate.set_table(KeyTable(1, True))
     assert not ended
@@ -89,7 +89,7 @@ def test_calls_that_wait_end_when_their_connection_takes_another_key():
 
 
 def test_required_access_refuses_every_request_before_the_first_key():
-    assert Gate(is_required=True).enter("flo", FAR).refuse(Ping()) is refusals.NO_KEY
+    assert AccessGate(is_required=True).enter("flo", FAR).refuse(Ping()) is refusals.NO_KEY
 
 
 def test_a_key_ends_when_it_expires():
@@ -145,7 +145,7 @@ def test_trusted_networks_add_up_and_hold_for_flos_protocol_alone():
 
 
 def test_a_connection_that_has_sent_nothing_outlasts_the_first_key():
-    gate, ended = Gate(networks=trusted_networks_of("10.0.0.0/8 write")), []
+    gate, ended = AccessGate(networks=trusted_networks_of("10.0.0.0/8 write")), []
     caller = gate.enter(UNKNOWN, FAR, lambda: ended.append(1))
     gate.set_table(KeyTable(1, True))
     caller.speaks("flo")

@@ -9,8 +9,8 @@ import ironflow
 import pytest
 from ironflow.rpc import v1
 
-from cluster.engine.auth import KeyOrder
-from cluster.engine.host.key_requests import Who, run_order
+from cluster.engine.auth import KeyRequest
+from cluster.engine.host.key_requests import CallerIdentity, run_order
 from cluster.engine.ironflow.values import time_ms
 from cluster.testing import HOST, HeldPorts
 from flo._util.api_keys import digest_of, new_key
@@ -166,9 +166,11 @@ async def test_the_node_itself_checks_who_orders(tmp_path):
     async with running(tmp_path) as nodes:
 
         async def code(action, key=None, *, is_local=False):
-            who = Who(key and digest_of(key.encode()).hex(), "192.0.2.1", is_local, False)
+            who = CallerIdentity(
+                key and digest_of(key.encode()).hex(), "192.0.2.1", is_local, False
+            )
             digest = digest_of(new_key().encode()).hex()
-            order = KeyOrder(action, "web", digest, wire.READ, keeps_open=True)
+            order = KeyRequest(action, "web", digest, wire.READ, keeps_open=True)
             outcome = await run_order(nodes.nodes[1]._core.router, who, order)
             return getattr(outcome, "code", "done")
 

@@ -7,14 +7,22 @@ import pytest
 import pytest_asyncio
 
 from cluster.engine.followers_streams import StreamFollower
-from cluster.findings.cluster_view import Affected, Busy, Known, Node, Partition, Replica, Vitals
+from cluster.findings.cluster_view import (
+    AffectedObject,
+    BusyPartition,
+    ClusterView,
+    Node,
+    NodeHealth,
+    Partition,
+    Replica,
+)
 from cluster.findings.table import find
-from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
-from cluster.services.authorization import Confinement
+from cluster.gate.request import ClientRequest, ProtocolLimits
+from cluster.services.authorization import PermissionFilter
 from cluster.state.sessions import HIDDEN_ID
 from flo import FloClient, FloError
-from flo.functions._store.followers import Followed, set_entry
+from flo.functions._store.followers import FollowerEntry, set_entry
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.triggers import StreamTrigger, _encode, cursor_key, trigger_key
 from flo.wire.admin.export import unpack_rows
@@ -26,7 +34,7 @@ from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead
 from flo.wire.messages.engine_terms import ENGINE, REGISTRY, system_key
 from flo.wire.messages.export import KNOWS_ENGINE, KNOWS_MEMBERS, ExportRead, Kind
 from flo.wire.messages.kv import NamespaceList, TxnBegin, TxnCommit, TxnRollback
-from flo.wire.messages.kv_watch import KvPlace, KvWatch
+from flo.wire.messages.kv_watch import KvWatch, KvWatchCursor
 from flo.wire.messages.queue import QueueDequeue, QueueEnqueue
 from flo.wire.messages.run_ids import new_id
 from flo.wire.messages.secret import SECRETS, SecretOpen, SecretSeal
@@ -141,7 +149,7 @@ async def test_a_waiting_call_ends_when_its_connection_takes_another_key(nodes, 
 async def held(connection, namespace, run_id, function=b"f"):
     await connection.do(run.FunctionDefine(namespace, 0, function))
     assert await connection.do(run.RunStart(namespace, run_id, function, namespace)) == (False,)
-    taken = await connection.do(run.RunTake(namespace, 0, (run.Served(function),), b"w"))
+    taken = await connection.do(run.RunTake(namespace, 0, (run.ServedFunction(function),), b"w"))
     return taken.tasks[0]
 
 
@@ -225,7 +233,7 @@ async def test_cursors_and_places_of_watches_stay_in_their_namespace(a, b):
     assert len((await b.do(kv.KvScan(B, b"c", 1, cursor), revision=2)).entries) == 1
     await a.do(kv.KvPut(A, b"k", b"own"))
     for listed in (b"", b"a"):
-        changes = (await a.do(KvWatch(0, A, b"", False, KvPlace(0, 0, 0, listed)))).changes
+        changes = (await a.do(KvWatch(0, A, b"", False, KvWatchCursor(0, 0, 0, listed)))).changes
         assert changes
         assert b"theirs" not in [each.value for each in changes]
 
@@ -236,9 +244,9 @@ async def test_a_nul_joins_no_other_namespace(a):
 
 
 async def test_the_status_names_nothing_of_other_namespaces(nodes, a, everywhere):
-    vitals = Vitals(busy=(Busy(0, 1, 1, "payroll"),))
+    vitals = NodeHealth(busy=(BusyPartition(0, 1, 1, "payroll"),))
     partitions = [Partition(0, 1, (Replica(1, broken="the key payroll is damaged"),))]
-    findings = find(Known([Node(1, vitals=vitals)], partitions))
+    findings = find(ClusterView([Node(1, vitals=vitals)], partitions))
     status = json.loads((await a.do(kv.ClusterStatusRequest())).document)
     status["findings"] = [each.status_document() for each in findings]
     status["vitals"] = vitals.document()
@@ -248,8 +256,8 @@ async def test_the_status_names_nothing_of_other_namespaces(nodes, a, everywhere
     for name in ("all", "a"):
         caller = nodes.gate().enter("flo", Origin("127.0.0.1"))
         caller.present(nodes.keys[name].encode())
-        ask = Ask(kv.ClusterStatusRequest(), None, Asker())
-        done = Confinement(lambda: 10).admit(ask, caller, told.append)
+        ask = ClientRequest(kv.ClusterStatusRequest(), None, ProtocolLimits())
+        done = PermissionFilter(lambda: 10).admit(ask, caller, told.append)
         done(kv.ClusterStatus(json.dumps(status).encode()))
         caller.leave()
     assert [each.document.count(b"payroll") for each in told] == [6, 0]
@@ -260,20 +268,22 @@ async def test_the_status_names_nothing_of_other_namespaces(nodes, a, everywhere
 
 async def test_findings_about_a_namespace_are_told_to_the_keys_that_may_read_it(nodes, a):
     affected = [
-        Affected("function_failing", A.decode(), "charge", amount=1),
-        Affected("group_dead_letters", B.decode(), "payroll", "payroll", 1),
+        AffectedObject("function_failing", A.decode(), "charge", amount=1),
+        AffectedObject("group_dead_letters", B.decode(), "payroll", "payroll", 1),
     ]
-    vitals = Vitals(affected=tuple(affected))
+    vitals = NodeHealth(affected=tuple(affected))
     status = json.loads((await a.do(kv.ClusterStatusRequest())).document)
-    status["findings"] = [each.document() for each in find(Known([Node(1, vitals=vitals)], []))]
+    status["findings"] = [
+        each.document() for each in find(ClusterView([Node(1, vitals=vitals)], []))
+    ]
     status["vitals"] = vitals.document()
     status["reports"] = [{"vitals": status["vitals"]}]
     told = []
     for name in ("all", "reader"):
         caller = nodes.gate().enter("flo", Origin("127.0.0.1"))
         caller.present(nodes.keys[name].encode())
-        ask = Ask(kv.ClusterStatusRequest(), None, Asker())
-        done = Confinement(lambda: 10).admit(ask, caller, told.append)
+        ask = ClientRequest(kv.ClusterStatusRequest(), None, ProtocolLimits())
+        done = PermissionFilter(lambda: 10).admit(ask, caller, told.append)
         done(kv.ClusterStatus(json.dumps(status).encode()))
         caller.leave()
     assert json.loads(told[0].document) == json.loads(json.dumps(status))
@@ -293,17 +303,22 @@ def entry(key, value=b""):
 
 
 async def test_a_key_has_its_own_entries_in_the_registry_and_nothing_else_there(nodes, a, reader):
-    own, trigger = Followed(A, b"f", is_endpoint=True).key, Followed(A, b"none").key
+    own, trigger = FollowerEntry(A, b"f", is_endpoint=True).key, FollowerEntry(A, b"none").key
     await a.do(entry(own, None))
     await a.do(entry(trigger, _encode(StreamTrigger(b"s", A))))
     assert [row.key for row in (await reader.do(SystemRead(ENGINE, 0, trigger))).rows] == [trigger]
-    others = [Followed(B).key, REGISTRY, REGISTRY + A.hex().encode(), system_key(SECRETS, b"key/")]
+    others = [
+        FollowerEntry(B).key,
+        REGISTRY,
+        REGISTRY + A.hex().encode(),
+        system_key(SECRETS, b"key/"),
+    ]
     others += [b"", permit_key(A, b""), REGISTRY + b"\xff."]
     for key in others:
         assert is_denied(await a.ask(SystemRead(ENGINE, 0, key)))
         if key:
             assert is_denied(await a.ask(entry(key, b"x")))
-            guess = entry(own)._replace(expected=(run.Expected(key, 1),))
+            guess = entry(own)._replace(expected=(run.ExpectedVersion(key, 1),))
             assert is_denied(await a.ask(guess))
     for value in (
         _encode(StreamTrigger(b"s", B)),
@@ -329,13 +344,13 @@ async def test_a_trigger_that_a_key_stores_itself_reads_no_other_namespace(nodes
     trigger = _encode(StreamTrigger(b"wages", B))
     keys = (SystemChange(trigger_key(b"spy"), trigger), SystemChange(cursor_key(b"spy"), b"0" * 32))
     await a.do(SystemCommit(A, 0, (), keys))
-    await a.do(entry(Followed(A, b"spy").key, _encode(StreamTrigger(b"wages", A))))
+    await a.do(entry(FollowerEntry(A, b"spy").key, _encode(StreamTrigger(b"wages", A))))
     async with client_of(nodes, "all") as client:
         gateway = Gateway(client._open_caller, A)
         assert not await StreamFollower(gateway, b"spy").round()
         assert (await a.do(run.RunList(A, 0, b"spy"))).runs == ()
-        await a.do(entry(Followed(A, b"spy").key, None))
-        await set_entry(gateway, 0, Followed(A, b"spy"), trigger, 0)
+        await a.do(entry(FollowerEntry(A, b"spy").key, None))
+        await set_entry(gateway, 0, FollowerEntry(A, b"spy"), trigger, 0)
         async with asyncio.timeout(PATIENCE_S):
             while not (await a.do(run.RunList(A, 0, b"spy"))).runs:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from cluster import NodeConfig
 from cluster.control.keyring import Keyring, _derived, _seal
 from cluster.errors import ConfigError
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from cluster.peers.secret import has_legacy_key, load_secret, secret_fingerprint
 from flo import FloClient
 from flo._util.api_keys import digest_of, new_key, root_key
@@ -96,7 +96,9 @@ def test_nothing_authenticates_without_the_secret(line):
     content = b"\n".join([COMMENT, line, KEY])
     accepted = accepted_secrets(content)
     assert all(KEY in each for each in accepted)
-    assert Gate(secret=content).roots == {digest_of(root_key(each).encode()) for each in accepted}
+    assert AccessGate(secret=content).roots == {
+        digest_of(root_key(each).encode()) for each in accepted
+    }
 
 
 def test_a_secret_can_be_changed_in_a_file_with_comments():

@@ -11,8 +11,8 @@ from cluster.config.node import Limits
 from cluster.control.key_file import load_keys
 from cluster.control.topology import CONTROL
 from cluster.gate import refusals
-from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services import access_calls
 from cluster.testing import HeldPorts
 from flo import FloClient, UnauthorizedError
@@ -125,7 +125,9 @@ async def test_queued_changes_of_a_caller_that_has_left_end_with_its_key(tmp_pat
         caller.present(key.encode())
         for number in range(500):
             body = creation(b"k%d" % number, keeps_open=True)
-            nodes.nodes[2]._core.router.run(Ask(body, PATIENT, Asker(), caller), answers.append)
+            nodes.nodes[2]._core.router.run(
+                ClientRequest(body, PATIENT, ProtocolLimits(), caller), answers.append
+            )
         caller.leave()
         await nodes.remove_key("leaver")
         newest = (await nodes.ask(wire.AuditRead(limit=1))).records[0]
@@ -213,7 +215,7 @@ async def test_mistakes_are_refused_and_repetitions_change_nothing(tmp_path):
             assert words in (await nodes.ask(body)).message
         stranger, answers = nodes.gate().enter("flo", Origin("10.0.0.1")), []
         nodes.nodes[1]._core.router.run(
-            Ask(creation(b"c"), None, Asker(), stranger), answers.append
+            ClientRequest(creation(b"c"), None, ProtocolLimits(), stranger), answers.append
         )
         assert answers == [refusals.FIRST_KEY_ELSEWHERE]
         assert await nodes.ask(wire.KeyRequire(True)) == wire.KeysChanged(True, ())

@@ -73,7 +73,7 @@ FIELDS = {
     "retries": Retries(1, 1),
     "sequences": (1,),
     "run": RUN,
-    "functions": (run.Served(b"f"),),
+    "functions": (run.ServedFunction(b"f"),),
     "leases": (),
     "posts": (),
     "events": (),
@@ -192,7 +192,7 @@ def posts_in(namespace):
         run.RunStart(namespace, RUN, b"f", b""),
         run.RunSend(namespace, RUN, b"m", b""),
         run.RunOrder(namespace, RUN, 0),
-        engine.RunHear(namespace, RUN, None, b"", b""),
+        engine.RunDeliverEvent(namespace, RUN, None, b"", b""),
         engine.FunctionRule(namespace, 0, b"f"),
     ]
 

@@ -15,9 +15,9 @@ from cluster.peers.frames import PING
 from cluster.peers.handshake import Handshake, Role, WrongProofError
 from cluster.peers.identity import RefusalCode
 from cluster.peers.packing import pack_message
+from cluster.peers.problem_log import UNPROVEN_LINES_MAX
 from cluster.peers.timers import ManualTimers
 from cluster.peers.tls import Tls, TlsError
-from cluster.peers.troubles import UNPROVEN_LINES_MAX
 from cluster.util.addresses import Address
 from tests.support.waiting import until
 from tests.unit.peers.kit import (

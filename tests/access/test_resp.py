@@ -9,8 +9,8 @@ import pytest_asyncio
 import redis
 import redis.asyncio
 
-from cluster.doors.resp.door import KEYLESS_BYTES_MAX, KEYLESS_COMMANDS_MAX
-from cluster.doors.resp.table import GROUPS
+from cluster.protocols.resp.handler import KEYLESS_BYTES_MAX, KEYLESS_COMMANDS_MAX
+from cluster.protocols.resp.table import GROUPS
 from flo.wire.messages.access import AuditRead
 from tests.access.kit import PATIENCE_S, running
 from tests.access.wires import resp

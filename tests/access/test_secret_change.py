@@ -10,8 +10,8 @@ import pytest
 
 from cluster.config.node import Limits
 from cluster.control.admission import admit, own_identity
+from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.data_directory import DataDirectory, read_founding
-from cluster.control.founding import FoundingParameters
 from cluster.control.keyring import Keyring, _derived
 from cluster.peers.identity import RefusalCode
 from cluster.peers.secret import load_secret
@@ -104,7 +104,7 @@ def test_the_lines_of_a_key_file_with_a_byte_order_mark_can_be_swapped():
 def opened(tmp_path):
     def open_one(node, secret, *, partitions=2, repair_ms=0):
         members = parse_members("1=a:1,2=b:1,3=c:1,4=d:1,5=e:1")
-        founding = FoundingParameters(members, None, partitions, secret_fingerprint=secret)
+        founding = BootstrapParameters(members, None, partitions, secret_fingerprint=secret)
         path = tmp_path / f"{node}-{secret}"
         directory = DataDirectory(path, node, founding, fsync=lambda _: None)
         directory.generation = repair_ms  # As `--repair` of an earlier release has set it.

@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from cluster import Address, ConfigError, NodeConfig, TlsConfig
 from flo.cli import main
-from flo.cli.config.load import Given, load
+from flo.cli.config.load import SettingSources, load
 from flo.cli.node import NODE_TABLES, build_config
 
 TLS = ("--tls-certificate", "a.pem", "--tls-key", "a.key")
@@ -24,7 +24,7 @@ def test_what_is_printed_configures_the_same_node(tmp_path):
         FLO_TLS_CLIENT_CA="ca.pem",
     )
     (tmp_path / "flo.toml").write_text(done.stdout)
-    chosen = load(NODE_TABLES, Given({}, {}, str(tmp_path / "flo.toml")))
+    chosen = load(NODE_TABLES, SettingSources({}, {}, str(tmp_path / "flo.toml")))
     config = build_config(chosen, secret=b"s" * 32)
     assert (config.access, config.is_open) == ("required", False)
     assert config.tls == TlsConfig("a.pem", "a.key", "ca.pem")

@@ -11,7 +11,7 @@ import pytest
 from websockets.asyncio.client import connect
 
 from cluster import Limits
-from cluster.doors.handshakes import HANDSHAKE_BYTES_MAX
+from cluster.protocols.handshakes import HANDSHAKE_BYTES_MAX
 from cluster.testing import HOST
 from flo import DequeueOptions, FloClient, FloError
 from flo.wire.client import ClientConnection

@@ -19,7 +19,7 @@ from cluster.restore.verifying import RestoringVerifier
 from cluster.storage.wal_config import WalConfig
 from flo import FloClient
 from flo._backup.addresses import Addresses
-from flo._backup.following import Follower
+from flo._backup.following import ContinuousBackup
 from flo._backup.recorder import Recorder
 from flo._backup.sets import chain_to, choose
 from flo._backup.source import Source
@@ -195,7 +195,9 @@ async def following(cluster, directory, *, keep_ms=DAY_MS, **options):
             verifier = RestoringVerifier(directory / ".verify.part", warnings.append)
             recorder = Recorder(source, target, lambda _: None, warnings.append, verifier)
             told = {"on_cut": cuts.append, "warn": warnings.append}
-            follower = Follower(source, target, recorder, every_ms=20, keep_ms=keep_ms, **told)
+            follower = ContinuousBackup(
+                source, target, recorder, every_ms=20, keep_ms=keep_ms, **told
+            )
             follower.cuts, follower.warnings = cuts, warnings
             try:
                 yield follower

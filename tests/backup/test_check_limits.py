@@ -16,7 +16,7 @@ from cluster.state.store import Table
 from cluster.storage.copy_check import SMALL_ROWS, CopyChecker
 from cluster.storage.lmdb_pages import PageFile
 from cluster.storage.lmdb_store import LmdbStore
-from cluster.upkeep.punching import Punching
+from cluster.upkeep.hole_punching import HolePunchScheduler
 from cluster.util.clock import SystemClock
 from flo._backup.sets import finished_sets
 from flo._util.display import now_ms
@@ -143,7 +143,7 @@ async def test_a_damaged_free_list_that_punching_finds_is_repaired(tmp_path):
             os.pwrite(
                 file.fileno(), bytes(size), size * max(PageFile(path, size).metas()).free.root
             )
-        punching = Punching({0: partition}, SystemClock())
+        punching = HolePunchScheduler({0: partition}, SystemClock())
         punching.queue.append(0)
         while punching.queue:
             punching.step()

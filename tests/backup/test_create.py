@@ -14,7 +14,13 @@ from flo import FloClient, NotFoundError, QueueItem
 from flo._backup.manifests import read_manifest
 from flo._backup.sets import choose, entries_of
 from flo._rpc.caller import Caller
-from flo.wire.messages.backup import CutDigest, CutMake, LogRead, SnapshotRead, SnapshotTake
+from flo.wire.messages.backup import (
+    LogRead,
+    RestorePointCreate,
+    RestorePointDigest,
+    SnapshotRead,
+    SnapshotTake,
+)
 from tests.access.certificates import Authority
 from tests.access.kit import ROOT_KEY, SECRET
 from tests.backup.client_kit import checked, cluster_of, flo, has, once, some, tapped
@@ -30,7 +36,9 @@ def _is(kind):
 
 
 def _is_last_cut(request):
-    return request == CutMake(with_digests=True) and isinstance(request, CutMake)
+    return request == RestorePointCreate(with_digests=True) and isinstance(
+        request, RestorePointCreate
+    )
 
 
 async def test_three_nodes_are_read_at_followers_also_with_one_down_but_not_with_two(tmp_path):
@@ -102,7 +110,7 @@ async def test_a_node_may_die_or_restart_at_each_stage(tmp_path, is_sample):
     stages = {
         "take": lambda request: isinstance(request, SnapshotTake) and request.least,
         "snapshot": lambda request: isinstance(request, SnapshotRead) and request.offset,
-        "digest": _is(CutDigest),
+        "digest": _is(RestorePointDigest),
         "log": _is(LogRead),
     }
     values = some("large", 40, 20_000)

@@ -16,7 +16,7 @@ from flo._backup.sets import choose, finished_sets, manifests_of
 from flo._backup.target import Target
 from flo._util.display import moment, now_ms
 from flo.wire.crc import crc32
-from flo.wire.messages.backup import RECORD_HEAD, CutMake
+from flo.wire.messages.backup import RECORD_HEAD, RestorePointCreate
 from tests.backup.client_kit import checked, cluster_of, flo, following, once, tapped
 from tests.support.waiting import until
 
@@ -272,7 +272,11 @@ async def test_replay_finds_a_follower_whose_state_differs_from_its_leaders(tmp_
             for replica in replicas:
                 replica.store()
 
-        with tapped(once(lambda asked: isinstance(asked, CutMake) and asked.with_digests, diverge)):
+        with tapped(
+            once(
+                lambda asked: isinstance(asked, RestorePointCreate) and asked.with_digests, diverge
+            )
+        ):
             await cluster.create(tmp_path / "backups")
     for said in _refusals(tmp_path / "backups"):
         assert "another digest of partition 0" in said

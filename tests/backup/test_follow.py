@@ -95,7 +95,7 @@ async def test_the_command_cuts_at_intervals_ends_with_sigterm_and_resumes(node,
 def test_the_pause_between_cuts_shows_no_progress(monkeypatch, capsys):
     clock = [0.0]
     monkeypatch.setattr(shared, "Progress", partial(Progress, clock=lambda: clock[0]))
-    with shared.Meter("copied") as meter:
+    with shared.ProgressMeter("copied") as meter:
         meter.restart()
         for seconds, shown in ((3600, ""), (11, "flo: copied 2 MiB ...\n")):
             clock[0] += seconds

@@ -18,8 +18,8 @@ from flo._backup.files import BackupError, DamagedError, NewFile
 from flo._backup.manifests import (
     CONTROL,
     PARTITIONS_MAX,
-    Cut,
-    Part,
+    PartitionManifest,
+    RestorePoint,
     Snapshot,
     read_manifest,
     stamp_of,
@@ -60,10 +60,13 @@ def _cut(folder, at_ms, before=None, logs=(b"", b"")):
     snapshot = None if before else Snapshot(_publish(folder, at_ms, ".snapshot", b"s").name, 1, 1)
     numbers = [*range(len(logs) - 1), CONTROL]
     parts = [
-        Part(n, 9, 1, 7, len(each), "", snapshot) for n, each in zip(numbers, logs, strict=True)
+        PartitionManifest(n, 9, 1, 7, len(each), "", snapshot)
+        for n, each in zip(numbers, logs, strict=True)
     ]
     previous = before.path.name if before else ""
-    return write_manifest(folder, Cut("id", len(logs) - 1, at_ms, previous, log.name, tuple(parts)))
+    return write_manifest(
+        folder, RestorePoint("id", len(logs) - 1, at_ms, previous, log.name, tuple(parts))
+    )
 
 
 @given(st.integers(0, 2**47), st.integers(1, 40))

@@ -8,9 +8,9 @@ from functools import partial
 
 import pytest
 
-from cluster.control import changes, holdings
+from cluster.control import changes, local_replicas
 from cluster.control.data_directory import read_founding
-from cluster.membership.registry import Change, Changed
+from cluster.membership.registry import Change, ChangeResult
 from cluster.storage.sealed_files import read_sealed, write_sealed
 from cluster.testing import HOST, HeldPorts
 from flo._backup.files import BackupError
@@ -35,7 +35,7 @@ async def change(cluster, edit, **arguments):
     told = asyncio.get_running_loop().create_future()
     registry = cluster.running[1]._parts.members.registry
     registry.change(Change(partial(edit, **arguments), "test"), told.set_result)
-    assert isinstance(await told, Changed)
+    assert isinstance(await told, ChangeResult)
     await until(lambda: is_reached(cluster, told.result().after.version))
 
 
@@ -112,9 +112,9 @@ def test_a_deleted_replica_is_missing_and_its_present_node_is_named(changed, tmp
 def test_a_replica_that_no_configuration_names_is_an_unfinished_copy(changed, tmp_path):
     folder, holders = changed
     source = shutil.copytree(folder / f"node-{holders[0]}", tmp_path / "copying")
-    held = read_sealed(source / holdings.FILE)
+    held = read_sealed(source / local_replicas.FILE)
     held["numbers"]["0"] += 2
-    write_sealed(source / holdings.FILE, held, os.fsync)
+    write_sealed(source / local_replicas.FILE, held, os.fsync)
     other = folder / f"node-{holders[1]}"
     said = refusal(source, other, "--data-dir", tmp_path / "new")
     assert f"partition 0 ({source} has not finished its copy)" in said

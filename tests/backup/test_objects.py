@@ -10,7 +10,7 @@ from math import inf
 import pytest
 
 from cluster.primitives.runs.posts import read_batch, read_targets
-from cluster.restore.offline import Offline
+from cluster.restore.offline import OfflineCaller
 from cluster.restore.repartition import repartitioned
 from cluster.restore.replay import replayed
 from cluster.restore.states import States
@@ -74,7 +74,7 @@ async def restored(source, folder, partitions, *options, count=1):
 
 
 async def export_of(states):
-    return [each async for each in Offline(states).export()]
+    return [each async for each in OfflineCaller(states).export()]
 
 
 def differences(found, wanted):
@@ -171,7 +171,7 @@ def test_several_processes_write_the_same_rows_as_one(source, tmp_path, monkeypa
     monkeypatch.setattr("cluster.restore.moving._BATCH_BYTES", 20_000)
     with ExitStack() as stack:
         states = stack.enter_context(replayed(chain_to(choose(source.backup)), tmp_path))
-        Offline(states).settle()
+        OfflineCaller(states).settle()
         for count, processes in counts:
             states.store()
             single, wanted = place(count, 1)

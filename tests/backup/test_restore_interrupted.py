@@ -196,7 +196,7 @@ def test_another_cut_and_other_nodes_begin_anew(old, tmp_path, applied):
 
 
 def test_two_commands_do_not_write_one_directory(old, tmp_path):
-    with staging.Staging(tmp_path, [""]):
+    with staging.StagingDirectory(tmp_path, [""]):
         assert "another command" in refusal(old / "backups", "--data-dir", tmp_path)
 
 

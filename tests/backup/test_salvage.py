@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from redis.asyncio import Redis
 
-from cluster.restore.offline import Offline
+from cluster.restore.offline import OfflineCaller
 from cluster.restore.replay import replayed
 from cluster.restore.salvage.backups import salvage_backup
 from cluster.restore.salvage.pages import DamagedFile
@@ -173,7 +173,7 @@ def _objects(states):
     async def read():
         return [each async for each in offline.export()]
 
-    offline = Offline(states)
+    offline = OfflineCaller(states)
     offline.settle()
     return asyncio.run(read())
 

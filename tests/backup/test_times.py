@@ -11,7 +11,13 @@ from hypothesis import strategies as st
 
 from cluster.storage.lmdb_store import LmdbStore
 from flo._backup.files import NewFile
-from flo._backup.manifests import Cut, Part, Snapshot, stamp_of, write_manifest
+from flo._backup.manifests import (
+    PartitionManifest,
+    RestorePoint,
+    Snapshot,
+    stamp_of,
+    write_manifest,
+)
 from flo._util.display import moment
 from flo.cli.backup.shared import parse_time
 from tests.backup.client_kit import checked, flo
@@ -115,8 +121,8 @@ def _backup(directory, *times):
         with NewFile(folder / "new") as file:
             file.write(state)
             snapshot = Snapshot(file.publish("0", ".snapshot").name, 0, len(state))
-        part = Part(0, 0, 0, 0, 0, "", snapshot)
-        write_manifest(folder, Cut("id", 1, at_ms, "", name, (part,)))
+        part = PartitionManifest(0, 0, 0, 0, 0, "", snapshot)
+        write_manifest(folder, RestorePoint("id", 1, at_ms, "", name, (part,)))
 
 
 def test_the_commands_take_the_cut_that_a_user_means_and_name_it(tmp_path):

@@ -6,20 +6,20 @@ from pathlib import Path
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.scenarios.endurance import NodeLook, Second
+from bench.scenarios.endurance import ClusterSample, NodeSample
 
 LITTLE_LOG = ("FLO_WAL_SEGMENT_BYTES=8MiB", "FLO_LIMITS_LOG_BYTES_MAX=16MiB")
 
 
-def second(at_s: float, *, puts_s: float, log_mb: float) -> Second:
-    node: NodeLook = {
+def second(at_s: float, *, puts_s: float, log_mb: float) -> ClusterSample:
+    node: NodeSample = {
         "private_mib": 50.0,
         "heap_mib": 40.0,
         "log_mb": log_mb,
         "state_mb": 9.0,
         "snapshots_mb": 7.0,
     }
-    other: NodeLook = {**node, "log_mb": 1.0}
+    other: NodeSample = {**node, "log_mb": 1.0}
     return {
         "at_s": at_s,
         "puts_s": puts_s,

@@ -2,7 +2,7 @@
 
 import socket
 
-from bench.scenarios.access import ClearCluster, check_costs
+from bench.scenarios.access import PlaintextCluster, check_costs
 
 HELLO_BYTES, FLAGS_AT = 48, 11
 
@@ -16,7 +16,7 @@ def test_every_check_is_timed_on_a_request_that_is_let_in():
 def test_the_nodes_to_compare_with_offer_no_tls(tmp_path):
     hello = b"FLO PEER\x01\x00\x01\x01".ljust(HELLO_BYTES, b"\x00")
     with (
-        ClearCluster(1, 1, tmp_path) as cluster,
+        PlaintextCluster(1, 1, tmp_path) as cluster,
         socket.create_connection(("127.0.0.1", cluster.peer_ports[1]), timeout=60) as peer,
     ):
         peer.sendall(hello)

@@ -6,36 +6,36 @@ import pytest
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.backup.commands import Span
+from bench.backup.commands import TimeSpan
 from bench.backup.sizes import growth
-from bench.backup.waits import Waits, spread
+from bench.backup.waits import LatencyStats, spread
 from bench.load.paced import Record
 
 
-def stalled(begun: float, ended: float) -> Waits:
+def stalled(begun: float, ended: float) -> LatencyStats:
     """Ten seconds of 1,000 puts that take 2 ms each, unless they are due in this period."""
     record = Record()
     for due in ((number + 0.5) / 1000 for number in range(10_000)):
         record.due.append(due)
         record.waited.append(ended - due if begun <= due < ended else 0.002)
     record.failed.extend([3.0, 9.5])
-    return Waits(record, 1000)
+    return LatencyStats(record, 1000)
 
 
 def test_a_stall_that_is_caught_up_shows_in_the_worst_second_and_the_waits():
     waits = stalled(4.2, 4.61)
-    row = waits.during([Span(1, 9)])
+    row = waits.during([TimeSpan(1, 9)])
     assert (row["puts_s"], row["share_percent"], row["errors"]) == (1000, 100, 1)
     assert row["worst_second_percent"] == pytest.approx(60, abs=1)
     assert row["max_ms"] == pytest.approx(410, abs=1)
-    assert waits.during([Span(1, 4), Span(5, 9)])["max_ms"] == 2
+    assert waits.during([TimeSpan(1, 4), TimeSpan(5, 9)])["max_ms"] == 2
 
 
 def test_the_wait_at_a_cut_is_that_of_puts_under_way_however_long_ago_they_were_due():
     waits = stalled(4.0, 5.0)
     assert waits.around([5.1])["max_ms"] == pytest.approx(1000, abs=1)
     assert waits.around([3.9, 5.2]) == {"windows": 2, "median_ms": 2, "max_ms": 2}
-    assert spread([Span(0, 4), Span(10, 14)], 4) == [1, 3, 11, 13]
+    assert spread([TimeSpan(0, 4), TimeSpan(10, 14)], 4) == [1, 3, 11, 13]
 
 
 def test_start_up_does_not_hide_a_growth_that_is_more_than_linear():

@@ -19,8 +19,8 @@ from bench.load.window import Sample, Window, measure
 from bench.peers import PEERS, Load, Peer
 from bench.peers.closed_loop import connect, drive
 from bench.peers.redis_links import CommandLink
-from bench.scenarios.held_load import HeldLoad
-from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
+from bench.scenarios.pausable_load import PausableLoad
+from bench.scenarios.peer_comparison import Case, ComparisonPlan, run_beside
 from bench.scenarios.results import load
 from tests.bench.kit import rows_of
 
@@ -81,7 +81,7 @@ def failing(error, when):
 
 
 def plan(*systems):
-    return BesidePlan(systems, CASES, 128, 2, Window(0.01, 0), retries=0)
+    return ComparisonPlan(systems, CASES, 128, 2, Window(0.01, 0), retries=0)
 
 
 def named(rows):
@@ -158,7 +158,7 @@ def test_servers_and_their_children_stand_still_between_turns(tmp_path):
         echo = Echo(servers)
         (child,) = children_of(servers.pids())
         pids = [*servers.pids(), child]
-        with HeldLoad(echo, "", Load(4, Window(), 1), 60) as held:
+        with PausableLoad(echo, "", Load(4, Window(), 1), 60) as held:
             turns = [held.turn(0.02)]
             wait_until_suspended(pids, True)
             time.sleep(0.2)  # The pause that no latency may include.

@@ -6,7 +6,7 @@ import pytest
 
 from bench.harness.cluster_view import leaders_of, wait_until_led
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.load.multi_request import RanDryError, Stage, run_dialogues
+from bench.load.multi_request import RanDryError, TargetCluster, run_dialogues
 from bench.load.operations import OPERATIONS
 from bench.load.window import Sample, Window
 from flo import FloClient
@@ -27,7 +27,7 @@ async def run(
 ) -> Sample:
     await wait_until_led(cluster)
     return await run_dialogues(
-        Stage(cluster.addresses, await leaders_of(cluster), b"x" * 100),
+        TargetCluster(cluster.addresses, await leaders_of(cluster), b"x" * 100),
         OPERATIONS[name],
         outstanding=4,
         stock=stock,

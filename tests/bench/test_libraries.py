@@ -25,7 +25,7 @@ def test_a_job_is_accepted_only_when_adding_it_has_succeeded(tmp_path, monkeypat
             assert program.count_of(tmp_path / "accepted") == 1
             raise ConnectionError
 
-    program.add_jobs(program.Assignment("add", [], 9, 12, backlog=3, schedules=True), add)
+    program.add_jobs(program.ProgramArguments("add", [], 9, 12, backlog=3, schedules=True), add)
     assert calls == [(9, False), (10, True), (10, True), (11, False)]
     assert (tmp_path / "accepted").read_text().split() == ["9", "10", "11"]
 

@@ -7,13 +7,13 @@ from random import Random
 import pytest
 
 from bench.load.closed_loop import shares
-from bench.load.frames import Ground, Workload, fresh_names, mgets, mixed, scans, zipfian
+from bench.load.frames import RequestParameters, Workload, fresh_names, mgets, mixed, scans, zipfian
 from bench.load.window import Sample, Window, measure
 from flo.wire.connection import Request, ServerConnection
 from flo.wire.messages.core import Body, KvGet, KvMget, KvPut, KvScan
 from flo.wire.routing import partition_of
 
-GROUND = Ground(partitions=4, keys=1_000, value_bytes=50)
+GROUND = RequestParameters(partitions=4, keys=1_000, value_bytes=50)
 
 
 def requests_of(workload: Workload) -> list[tuple[int, Body]]:

@@ -5,7 +5,7 @@ import json
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.harness.footprint import Resident
+from bench.harness.footprint import ResidentMemory
 
 
 def run(tmp_path):
@@ -22,6 +22,6 @@ def test_clients_and_the_bystander_are_served(tmp_path):
 
 
 def test_a_node_above_the_cap_is_killed(tmp_path, monkeypatch):
-    monkeypatch.setattr("bench.memory.measure.resident_of", lambda _: Resident(2000))
+    monkeypatch.setattr("bench.memory.measure.resident_of", lambda _: ResidentMemory(2000))
     ended, rows = run(tmp_path)
     assert (ended.exit_code, rows[-1]["killed"] > 0) == (1, True)

@@ -5,8 +5,15 @@ from random import Random
 import pytest
 
 from bench.load.window import Sample
-from bench.scenarios.held_load import without_pauses
-from bench.scenarios.pairing import Alternation, Outcome, Schedule, SilentError, joined, paired
+from bench.scenarios.pairing import (
+    InterleavedMeasurement,
+    Outcome,
+    Schedule,
+    SilentError,
+    joined,
+    paired,
+)
+from bench.scenarios.pausable_load import without_pauses
 
 
 class Machine:
@@ -29,7 +36,7 @@ class Machine:
 
     def run(self, schedule, **rates):
         turns = {name: self.system(name, rate) for name, rate in rates.items()}
-        return Alternation(turns, schedule, 2, (RuntimeError,)).run(str)
+        return InterleavedMeasurement(turns, schedule, 2, (RuntimeError,)).run(str)
 
 
 def test_systems_alternate_in_short_turns_after_a_warm_up():
@@ -73,7 +80,7 @@ def test_retries_are_bounded_and_their_end_is_reported(retries, repeated):
 def test_refusals_count_in_discarded_rounds_too():
     machine = Machine(stolen=lambda turn: turn == 0)
     turns = {"flo": machine.system("flo", 100, errors=3)}
-    outcome = Alternation(turns, Schedule(0.25, 0.25, 0, 1, retries=1), 2).run(str)
+    outcome = InterleavedMeasurement(turns, Schedule(0.25, 0.25, 0, 1, retries=1), 2).run(str)
     assert outcome.samples["flo"][0].errors == 6
 
 

@@ -13,7 +13,7 @@ from bench.harness.servers import Servers
 from bench.load.multi_request import RanDryError
 from bench.load.window import Sample, Window
 from bench.peers import PEERS, Load
-from bench.peers.peer import Stock
+from bench.peers.peer import PrefillEstimator
 from bench.peers.redis import start_with_replica
 from tests.support.prerequisites import require, require_program
 
@@ -90,7 +90,7 @@ async def test_a_stock_that_runs_dry_is_made_larger() -> None:
             raise RanDryError
         return Sample(seconds=1.0, latencies=[0.1] * 30_000)
 
-    stock = Stock(20_000)
+    stock = PrefillEstimator(20_000)
     load = Load(8, Window(seconds=2.0, warmup_s=0.0), 100)
     await stock.take("dequeue", load, once)
     assert stocks == [40_016, 120_048]
@@ -103,4 +103,4 @@ async def test_a_stock_that_never_suffices_is_an_error() -> None:
         raise RanDryError
 
     with pytest.raises(RanDryError):
-        await Stock(100).take("dequeue", Load(1, Window(seconds=1.0), 1), once)
+        await PrefillEstimator(100).take("dequeue", Load(1, Window(seconds=1.0), 1), once)

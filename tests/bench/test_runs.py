@@ -6,8 +6,8 @@ import pytest
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.runs import contest, figures
-from bench.runs.figures import Look
+from bench.runs import comparison, figures
+from bench.runs.figures import CpuSample
 from bench.runs.systems import SYSTEMS
 from tests.bench.kit import rows_of
 
@@ -35,7 +35,7 @@ def test_runs_are_found_and_retried(tmp_path: Path) -> None:
 
 
 def test_a_unit_on_the_edge_of_a_window_counts_in_part() -> None:
-    looks = [Look(10, 0, 0, 0, 0), Look(12, 0.5, 1, 1.5, 4)]
+    looks = [CpuSample(10, 0, 0, 0, 0), CpuSample(12, 0.5, 1, 1.5, 4)]
     (found,) = figures.windows(looks, [(1, 9), (9, 11), (10, 11), (11, 13), (13, 20)])
     assert found == {
         "ops_s": 1,
@@ -52,10 +52,10 @@ def test_a_unit_on_the_edge_of_a_window_counts_in_part() -> None:
 def test_a_search_keeps_the_fastest_tuning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def measure(_plan, _system, _workload, _outstanding, tuning):
         spans = [(0, 1)] * (2 if tuning["pool"] == "prefork" else 1)
-        (found,) = figures.windows([Look(0, 0, 0, 0, 0), Look(1, 0, 0, 0, 0)], spans)
+        (found,) = figures.windows([CpuSample(0, 0, 0, 0, 0), CpuSample(1, 0, 0, 0, 0)], spans)
         return found, {"about": "", "tuning": f"{tuning['pool']} {tuning['prefetch']}"}
 
-    monkeypatch.setattr(contest, "_measure", measure)
+    monkeypatch.setattr(comparison, "_measure", measure)
     command = "runs --systems celery --tune celery.prefetch=7"
     assert {row["tuning"] for row in rows_of(tmp_path, command)} == {"solo 7"}
     assert {row["tuning"] for row in rows_of(tmp_path, f"{command} --search")} == {"prefork 7"}

@@ -10,7 +10,7 @@ from bench.__main__ import main
 from bench.load.rows import row
 from bench.load.window import Sample
 from bench.scaling.dimensions import DIMENSIONS
-from bench.scaling.limits import Limit, Use, limit_of, measure_sync_ms
+from bench.scaling.limits import Limit, ResourceUsage, limit_of, measure_sync_ms
 from bench.scaling.model import CannotFitError, Costs, Observation, fit
 from bench.scaling.page import MODEL, mark, model_text, table
 from bench.scaling.picture import draw_points
@@ -89,14 +89,14 @@ def test_rows_that_are_too_alike_tell_no_costs(seen: list[Observation]) -> None:
 @pytest.mark.parametrize(
     ("use", "limit"),
     [
-        (Use(2, 1.8, 0.95, syncs=2, sync_ms=9.0, p50_ms=10.0), "CPU"),
-        (Use(8, 1.8, 0.95, syncs=2, sync_ms=9.0, p50_ms=10.0), "one core"),
-        (Use(2, 1.6, 0.6, syncs=2, sync_ms=2.6, p50_ms=10.0), "fsync"),
-        (Use(2, 1.6, 0.6, syncs=1, sync_ms=2.6, p50_ms=10.0), "network"),
-        (Use(2, 1.6, 0.6, syncs=0, sync_ms=9.0, p50_ms=10.0), "network"),
+        (ResourceUsage(2, 1.8, 0.95, syncs=2, sync_ms=9.0, p50_ms=10.0), "CPU"),
+        (ResourceUsage(8, 1.8, 0.95, syncs=2, sync_ms=9.0, p50_ms=10.0), "one core"),
+        (ResourceUsage(2, 1.6, 0.6, syncs=2, sync_ms=2.6, p50_ms=10.0), "fsync"),
+        (ResourceUsage(2, 1.6, 0.6, syncs=1, sync_ms=2.6, p50_ms=10.0), "network"),
+        (ResourceUsage(2, 1.6, 0.6, syncs=0, sync_ms=9.0, p50_ms=10.0), "network"),
     ],
 )
-def test_what_limits_is_what_is_used_up_first(use: Use, limit: Limit) -> None:
+def test_what_limits_is_what_is_used_up_first(use: ResourceUsage, limit: Limit) -> None:
     assert limit_of(use) == limit
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from bench.load.consumers import ConsumeOperation, ConsumerLoop, batch_sizes
 from bench.load.frames import NAMESPACE
 from bench.load.operations import OPERATIONS
-from bench.load.takes import Taker, Taking, batch_sizes
 from bench.load.window import Sample
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import Body, Result
@@ -35,10 +35,10 @@ def encoded(request: Body, answer: Result) -> bytes:
     return codec.encode_result(answer)
 
 
-def taker_of(operation: str, sample: Sample) -> Taker:
+def taker_of(operation: str, sample: Sample) -> ConsumerLoop:
     taking = OPERATIONS[operation].begin
-    assert isinstance(taking, Taking)
-    return Taker(4, taking, NAME, 10, sample)
+    assert isinstance(taking, ConsumeOperation)
+    return ConsumerLoop(4, taking, NAME, 10, sample)
 
 
 @pytest.mark.parametrize(

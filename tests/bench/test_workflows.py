@@ -4,8 +4,8 @@ import pytest
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.runs import contest, figures
-from bench.runs.figures import Look
+from bench.runs import comparison, figures
+from bench.runs.figures import CpuSample
 from bench.workflows.deploys import steps_of
 from bench.workflows.flo_program import function_name
 from bench.workflows.systems import SYSTEMS
@@ -49,7 +49,7 @@ def test_only_the_actions_of_steps_share_a_home(partitions):
 
 
 def test_rate_and_cpu_time_are_by_step_and_latency_by_workflow():
-    looks = [Look(0, 0, 0, 0, 0, 0), Look(2, 1, 0, 0, 2, engine=0.5)]
+    looks = [CpuSample(0, 0, 0, 0, 0, 0), CpuSample(2, 1, 0, 0, 2, engine=0.5)]
     (found,) = figures.windows(looks, [(0, 2)], steps=10)
     assert (found["ops_s"], found["p50_ms"], found["other_cores"]) == (5, 2000, 0.25)
     assert (found["server_cpu_ms"], found["engine_cpu_ms"]) == (100, 50)
@@ -58,10 +58,10 @@ def test_rate_and_cpu_time_are_by_step_and_latency_by_workflow():
 def test_each_system_gets_only_its_workloads(tmp_path, monkeypatch):
     def measure(_plan, system, _workload, _outstanding, tuning):
         assert tuning.keys() == system.tuning.keys()
-        (found,) = figures.windows([Look(0, 0, 0, 0, 0), Look(1, 0, 0, 0, 0)], [(0, 1)])
+        (found,) = figures.windows([CpuSample(0, 0, 0, 0, 0), CpuSample(1, 0, 0, 0, 0)], [(0, 1)])
         return found, {"about": "", "tuning": ""}
 
-    monkeypatch.setattr(contest, "_measure", measure)
+    monkeypatch.setattr(comparison, "_measure", measure)
     rows = rows_of(tmp_path, "workflows --search")
     assert {row["system"] for row in rows} == set(SYSTEMS)
     assert {row["system"] for row in rows if row["workload"] == "apart"} == {"flo"}

@@ -7,7 +7,7 @@ from functools import partial
 
 from ironflow.serve import register
 
-from bench.chaos.load import Scene
+from bench.chaos.load import LoadContext
 from bench.chaos.loads.run_workers import Workers
 from bench.chaos.rounds import TooLittle
 from cluster.testing import HeldPorts
@@ -25,7 +25,7 @@ _CALM_S = 20
 class Ironflow(SdkLoad):
     name = "ironflow"
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         self._customers = Customers(self._calls, self._ledger)
         self._tallies = self._customers.tallies.values()

@@ -5,8 +5,8 @@ import time
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable
 
-from bench.chaos.load import Load, Scene
-from bench.chaos.loads.run_remains import has_no_posts
+from bench.chaos.load import Load, LoadContext
+from bench.chaos.loads.stored_runs import has_no_posts
 from bench.chaos.result import Check
 from tests.chaos.evidence import check_logs
 from tests.chaos.ironflow_ledger import Ledger
@@ -21,7 +21,7 @@ class SdkLoad(Load):
 
     is_long = False
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         self._urls = list(scene.cluster.ironflow_urls.values())
         self._ports = list(map(scene.cluster.ironflow_port, scene.cluster.nodes))

@@ -11,7 +11,7 @@ from itertools import count, pairwise
 
 from ironflow.rpc import v1
 
-from bench.chaos.load import Scene
+from bench.chaos.load import LoadContext
 from bench.chaos.loads.run_workers import Workers
 from bench.chaos.rounds import TooLittle
 from flo.functions._sourcing.log import START, Log, event_of
@@ -37,7 +37,7 @@ _END = re.compile(r"system\.run\.[^.]+\.(completed|failed|cancelled)")
 class Sourcing(SdkLoad):
     name = "sourcing"
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         cluster = self._cluster = scene.cluster
         calls, ports = self._calls, self._ports

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from bench.chaos.cluster import ChaosCluster, Stop
+from bench.chaos.cluster import ChaosCluster, Downtime
 from bench.chaos.histories.deliveries import Evidence
 from bench.chaos.histories.timing import ONE_CLOCK
 from bench.chaos.loads.queue_accounts import KINDS, Account, Queue
@@ -77,14 +77,14 @@ def cluster(tmp_path: Path) -> Iterator[ChaosCluster]:
 
 
 def test_a_request_reaches_a_stopped_node_when_it_goes_on(cluster: ChaosCluster) -> None:
-    cluster.stops[1].append(Stop(10.0, 20.0))
+    cluster.stops[1].append(Downtime(10.0, 20.0))
     assert [cluster.earliest(1, start) for start in (9.0, 12.0, 20.0)] == [9.0, 20.0, 20.0]
     assert cluster.earliest(2, 12.0) == 12.0
 
 
 def test_it_has_not_reached_one_that_is_still_stopped(cluster: ChaosCluster) -> None:
     now = time.monotonic()
-    cluster.stops[1].append(Stop(now - 9.0))
+    cluster.stops[1].append(Downtime(now - 9.0))
     assert now <= cluster.earliest(1, now - 1.0) <= time.monotonic()
 
 

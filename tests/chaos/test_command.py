@@ -22,7 +22,7 @@ from bench.chaos.command_process import Interrupts
 from bench.chaos.command_progress import Progress
 from bench.chaos.command_run import Plan, conduct
 from bench.chaos.defects import DEFECTS
-from bench.chaos.load import Load, Scene
+from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.catalog import LOADS
 from bench.chaos.result import Round
 from bench.chaos.rounds import Settings
@@ -253,7 +253,7 @@ def test_the_list_and_the_manual_name_everything(flo):
 
 
 def test_a_terminal_has_one_line_that_changes(capsys):
-    scene = Scene(None, 1)
+    scene = LoadContext(None, 1)
     scene.meter.note("keys", None)
     scene.rounds.done.append(Round(["kill a node"], ["kill"], [2], 0.0))
     Progress(scene, is_live=True).show()

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from bench.chaos.client_access import ClientAccess
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.engine_faults import ENGINE_FAULTS
 from bench.chaos.histories.events import (
@@ -16,12 +17,11 @@ from bench.chaos.histories.events import (
     judge_stored,
 )
 from bench.chaos.histories.explain import Violation
-from bench.chaos.loads.event_slots import Slots
+from bench.chaos.loads.event_slots import ScheduleSlots
 from bench.chaos.loads.events import Events
 from bench.chaos.loads.run_app import app
-from bench.chaos.loads.run_remains import check_unused
 from bench.chaos.loads.runs import Runs
-from bench.chaos.reach import Reach
+from bench.chaos.loads.stored_runs import check_unused
 from bench.chaos.result import Check, Result, Status
 from bench.chaos.rounds import Settings, TooLittle
 from bench.chaos.run import Run
@@ -53,7 +53,7 @@ class Somebodys(ChaosCluster):
     is_local = False
 
     @property
-    def reach(self) -> Reach:
+    def reach(self) -> ClientAccess:
         return replace(super().reach, namespace="own")
 
     @property
@@ -126,7 +126,7 @@ def test_judge_notices_a_run_that_has_not_completed(run: tuple[str, str]) -> Non
 
 
 def test_only_runs_of_slots_that_a_clock_has_reached_have_a_cause() -> None:
-    slots = Slots("own", 4, 3000)
+    slots = ScheduleSlots("own", 4, 3000)
     runs = {
         format_id(run_of_slot(slots, b"tick", ms)): ms for ms in (3000, 6000, 7000, 9000, 12000)
     }

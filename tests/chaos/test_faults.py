@@ -18,7 +18,7 @@ from bench.chaos.clocks import Clocks
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import DISK_FAULTS
 from bench.chaos.engine_faults import AHEAD, ENGINE_FAULTS, LEAP
-from bench.chaos.faults import FAULTS, POWER_FAULTS, Draw, start
+from bench.chaos.faults import FAULTS, POWER_FAULTS, TargetPicker, start
 from bench.chaos.link_faults import Isolate
 from bench.chaos.member_faults import MEMBER_FAULTS
 from bench.chaos.proofs import until
@@ -86,7 +86,7 @@ def test_all_clocks_soon_catch_up_with_one_that_was_ahead():
 
 @pytest.mark.parametrize(("nodes", "killed"), [(3, 2), (4, 3), (5, 3)])
 def test_a_majority_grows_with_the_cluster(nodes, killed):
-    fault = FAULTS["kill a majority"](Draw(Random(1), range(1, nodes + 1)))
+    fault = FAULTS["kill a majority"](TargetPicker(Random(1), range(1, nodes + 1)))
     assert len(set(fault.silenced)) == killed
 
 

@@ -12,10 +12,10 @@ import pytest
 from click.testing import CliRunner
 
 from bench.chaos import command, hooks_cluster, hooks_faults
-from bench.chaos.faults import Draw, Ineffective
-from bench.chaos.hooks_cluster import HookedCluster, Hurt, Layout, Unfit, layout_of
+from bench.chaos.client_access import ClientAccess
+from bench.chaos.faults import Ineffective, TargetPicker
+from bench.chaos.hooks_cluster import FaultCommand, HookedCluster, Layout, Unfit, layout_of
 from bench.chaos.hooks_file import HEALED_BY, Hooks
-from bench.chaos.reach import Reach
 from bench.chaos.rounds import TooLittle
 from bench.chaos.waiting import eventually
 from bench.harness.cluster_view import wait_until_led
@@ -157,7 +157,7 @@ class Pretended(HookedCluster):
         hooks = Hooks(directory / "hooks.toml", "c1", 60, commands, {})
         layout = Layout("c1", dict.fromkeys((1, 2, 5), ""), 1, 3)
         # Its client never connects.
-        super().__init__(directory, hooks, layout, Reach("127.0.0.1:1"))
+        super().__init__(directory, hooks, layout, ClientAccess("127.0.0.1:1"))
         self.rows = lambda node: (7, "same")
 
     def state(self, node):
@@ -182,7 +182,7 @@ KINDS = {k: v for g in hooks_faults.groups_with(HEALED_BY).values() for k, v in 
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_a_fault_needs_its_proof_and_is_undone_even_without(tmp_path, monkeypatch, kind):
-    draw = partial(Draw, Random(1), [1, 2, 5])
+    draw = partial(TargetPicker, Random(1), [1, 2, 5])
     cluster, fault = Pretended(tmp_path), KINDS[kind](draw())
     await fault.inject(cluster)
     await fault.heal(cluster)
@@ -199,7 +199,7 @@ async def test_a_fault_needs_its_proof_and_is_undone_even_without(tmp_path, monk
 
 async def test_a_cancelled_command_ends_before_it_is_undone(tmp_path):
     cluster = Pretended(tmp_path, "touch began; until [ -e go ]; do sleep 0.01; done; touch hurt-1")
-    hurting = asyncio.create_task(cluster.hurt(Hurt("kill", 1)))
+    hurting = asyncio.create_task(cluster.hurt(FaultCommand("kill", 1)))
     await eventually("it begins", partial(asyncio.to_thread, (tmp_path / "began").exists))
     hurting.cancel()
     leaving = asyncio.create_task(cluster.__aexit__())
@@ -215,7 +215,7 @@ async def test_a_command_that_hangs_or_fails_is_told_with_the_remedy(tmp_path):
     patient = cluster._hooks
     cluster._hooks = replace(patient, timeout_s=0.05)
     with pytest.raises(Ineffective, match=r"did not end in 0\.05 s"):
-        await cluster.hurt(Hurt("freeze", 2))
+        await cluster.hurt(FaultCommand("freeze", 2))
     cluster._hooks = patient
     await cluster.__aexit__()
     assert cluster.remedies() == [f"cd {tmp_path} && sh -c 'echo refused; exit 4' thaw 2"]

@@ -5,10 +5,10 @@ import time
 from random import Random
 
 from bench.chaos import report
-from bench.chaos.faults import Draw
+from bench.chaos.faults import TargetPicker
 from bench.chaos.histories.liveness import CLAIM, covered_s
-from bench.chaos.lasting_faults import LASTING_LINKS, Lasting
-from bench.chaos.lost_time import LostTime
+from bench.chaos.lasting_faults import LASTING_LINKS, SustainedFault
+from bench.chaos.lost_time import StallMeter
 from bench.chaos.proofs import until
 from bench.chaos.rounds import Settings
 from tests.chaos.kit import good_run_of
@@ -16,7 +16,9 @@ from tests.chaos.kit import good_run_of
 
 async def test_partitions_commit_in_time_with_distance_slow_syncs_and_a_kill(tmp_path, shim):
     name = "distance and slow syncs, then a kill"
-    groups = {"lasting-disks": {name: lambda draw: Lasting(draw.nodes, draw.one(), 0.15, 0.1)}}
+    groups = {
+        "lasting-disks": {name: lambda draw: SustainedFault(draw.nodes, draw.one(), 0.15, 0.1)}
+    }
     result = await good_run_of(tmp_path, Settings(1, 1, names=(name,), shim=shim, groups=groups))
     assert CLAIM in [each.claim for each in result.checks]
     before, after = result.rounds[0].phases
@@ -31,7 +33,7 @@ async def test_partitions_commit_in_time_with_distance_slow_syncs_and_a_kill(tmp
 
 def test_a_cut_link_leaves_a_majority_only_if_one_of_its_ends_is_killed():
     make = LASTING_LINKS["a cut link, then a kill"]
-    faults = [make(Draw(Random(seed), [1, 2, 3])) for seed in range(50)]
+    faults = [make(TargetPicker(Random(seed), [1, 2, 3])) for seed in range(50)]
     found = {(each.victim in each.cut, each.majority) for each in faults}
     assert found == {(True, True), (False, False)}
 
@@ -53,7 +55,7 @@ for least_s in (0.05, 0.2, 0.2):
 
 
 async def test_a_stop_of_the_harness_is_lost_time(tmp_path):
-    lost = LostTime(tmp_path)
+    lost = StallMeter(tmp_path)
     watching = asyncio.create_task(lost.watch([]))
     await until("a first measurement", lambda: bool(lost.spans))
     since = time.monotonic()
@@ -65,7 +67,7 @@ async def test_a_stop_of_the_harness_is_lost_time(tmp_path):
 
 
 def test_lost_time_counts_once(tmp_path):
-    lost = LostTime(tmp_path)
+    lost = StallMeter(tmp_path)
     for span in ((0, 1), (2, 3), (4, 5), (2.5, 6)):
         lost.add(*span)
     assert lost.spans == [(0, 1), (2, 6)]

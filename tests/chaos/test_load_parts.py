@@ -22,7 +22,7 @@ from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.queue_accounts import Account, Item, Queue, Stream
 from bench.chaos.loads.queue_verdict import store, timing_of
 from bench.chaos.loads.queues import targets_in
-from bench.chaos.loads.worked import Worked
+from bench.chaos.loads.worker_load import WorkerLoad
 from bench.chaos.meter import Meter
 from bench.chaos.rounds import TooLittle
 from flo import BadRequestError, UnavailableError
@@ -166,7 +166,7 @@ def test_a_history_is_stored_as_strict_json(tmp_path):
 class TestWorkers:
     @pytest.fixture
     def worked(self):
-        worked = Worked("jobs", Random(1))
+        worked = WorkerLoad("jobs", Random(1))
         worked.certain, worked.unknown = {"a"}, {"b", "c"}
         worked.handled.update("aab")
         worked.judge(has_ended=True)

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from bench.chaos.faults import POWER_FAULTS
-from bench.chaos.load import Scene
+from bench.chaos.load import LoadContext
 from bench.chaos.loads.keys import Keys
 from bench.chaos.result import Status
 from bench.chaos.rounds import Settings
@@ -15,7 +15,7 @@ FIXED_SEED = 1
 
 
 class OnLyingDisks(Keys):
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         for disk in scene.cluster.disks.values():
             disk.lie()

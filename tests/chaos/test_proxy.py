@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, suppress
 
 from bench.chaos.proofs import until
-from bench.chaos.proxy import Direction, Link, Slowness
+from bench.chaos.proxy import Direction, Link, LinkDelay
 
 
 class Echo:
@@ -96,7 +96,7 @@ async def test_a_slow_way_delivers_late_and_in_order() -> None:
     now = asyncio.get_running_loop().time
     sent = [b"%d," % number for number in range(20)]
     async with linked_echo() as (link, _):
-        link.forward.slowness = Slowness(0.05, jitter_s=0.05)
+        link.forward.slowness = LinkDelay(0.05, jitter_s=0.05)
         reader, writer = await asyncio.open_connection("127.0.0.1", link.port)
         for each in sent:
             last = now()
@@ -119,7 +119,7 @@ async def test_a_slow_way_reads_on_while_bytes_are_under_way_and_a_cut_holds_the
 
     async with linked_echo() as (link, echo):
         way = link.forward = Counting()
-        way.slowness = Slowness(3600)
+        way.slowness = LinkDelay(3600)
         reader, writer = await asyncio.open_connection("127.0.0.1", link.port)
         for count in (1, 2):
             writer.write(b"a")
@@ -137,7 +137,7 @@ async def test_a_slow_way_reads_on_while_bytes_are_under_way_and_a_cut_holds_the
 
 def test_bandwidth_adds_up_and_delay_does_not() -> None:
     way = Direction()
-    way.slowness = Slowness(10.0, bytes_per_s=100)
+    way.slowness = LinkDelay(10.0, bytes_per_s=100)
     assert [way.due(100, now) for now in (0.0, 0.0, 5.0)] == [11.0, 12.0, 16.0]
 
 

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from bench.chaos.client_access import ClientAccess
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.transfers import Read, State, Transfer
-from bench.chaos.load import Scene
+from bench.chaos.load import LoadContext
 from bench.chaos.loads.redis import Redis
 from bench.chaos.loads.transactions import Transactions
-from bench.chaos.reach import Reach
 from bench.chaos.rounds import Settings, TooLittle
 from tests.chaos.kit import good_run_of
 
@@ -25,15 +25,17 @@ async def test_both_add_up_while_nodes_fail(tmp_path: Path) -> None:
 
 
 def test_redis_clients_that_did_nothing_prove_nothing(tmp_path):
-    cluster = SimpleNamespace(reach=Reach(""), partitions=1, directory=tmp_path)
+    cluster = SimpleNamespace(reach=ClientAccess(""), partitions=1, directory=tmp_path)
     with pytest.raises(TooLittle, match="MULTI, pop, read, script"):
-        Redis(Scene(cluster, seed=1)).judge(has_ended=True)
+        Redis(LoadContext(cluster, seed=1)).judge(has_ended=True)
 
 
 def test_no_leap_of_time_excuses_a_refused_commit_that_took_effect(tmp_path: Path) -> None:
     clocks = SimpleNamespace(unsteady=[(1.5, 1.6)])
-    cluster = SimpleNamespace(reach=Reach(""), partitions=1, clocks=clocks, directory=tmp_path)
-    load = Transactions(Scene(cluster, seed=1))
+    cluster = SimpleNamespace(
+        reach=ClientAccess(""), partitions=1, clocks=clocks, directory=tmp_path
+    )
+    load = Transactions(LoadContext(cluster, seed=1))
     written = (State(0, -5, 1, 1), State(1, 5, 1, 1))
     refused = Transfer(1, (State(0), State(1)), written, start=1.0, end=2.0)
     load._banks[0].transfers.append(refused)

@@ -12,7 +12,7 @@ from bench.chaos.report import stored, terminal
 from bench.chaos.report.columns import columns_of
 from bench.chaos.report.page import ROUNDS_MAX, page_of
 from bench.chaos.report.picture import alone
-from bench.chaos.result import Check, Result, Round, Second, Status
+from bench.chaos.result import Check, Result, Round, SecondStats, Status
 from tests.chaos.made_up import DETAIL, failed, made_up
 from tests.support.browser import chromium
 
@@ -29,7 +29,7 @@ def odd():
     result = Result(1, *[ODD] * 5, verdict=Status.FAILED, left_out={ODD: ODD})
     result.checks = [Check(ODD, ODD, ODD, Status.FAILED, f"{ODD}\n{'x' * 300}")]
     result.rounds = [Round([ODD], [ODD], [1], 1.0, 2.0, gap_s=1.0)]
-    result.timeline = [Second(at_s, {ODD: 1}, 0, 1.0, 1.0) for at_s in range(200)]
+    result.timeline = [SecondStats(at_s, {ODD: 1}, 0, 1.0, 1.0) for at_s in range(200)]
     return result
 
 
@@ -131,9 +131,9 @@ def test_the_picture_of_an_hour_is_small_and_has_a_mark_for_each_fault():
 
 
 def test_a_column_keeps_its_worst_second():
-    seconds = [Second(at_s, {"keys": 100}, 0, 2.0, 5.0) for at_s in range(10)]
-    seconds[3] = Second(3, {}, 7, None, None)
-    seconds[4] = Second(4, {"keys": 100}, 1, 90.0, 1200.0)
+    seconds = [SecondStats(at_s, {"keys": 100}, 0, 2.0, 5.0) for at_s in range(10)]
+    seconds[3] = SecondStats(3, {}, 7, None, None)
+    seconds[4] = SecondStats(4, {"keys": 100}, 1, 90.0, 1200.0)
     (column,) = columns_of(seconds, 10)
     assert (column.succeeded, column.least, column.failed) == ({"keys": 90}, 0, 7)
     assert (column.p50_ms, column.p99_ms) == (2.0, 1200.0)
@@ -141,8 +141,8 @@ def test_a_column_keeps_its_worst_second():
 
 def test_one_second_without_an_answer_is_visible_in_an_hour():
     result = blank()
-    result.timeline = [Second(at_s, {"keys": 100}, 0, 2.0, 5.0) for at_s in range(3600)]
-    result.timeline[1800] = Second(1800, {}, 0, None, None)
+    result.timeline = [SecondStats(at_s, {"keys": 100}, 0, 2.0, 5.0) for at_s in range(3600)]
+    result.timeline[1800] = SecondStats(1800, {}, 0, None, None)
     outline = re.search(r'class="dips" d="([^"]*)"', alone(result))[1]
     dip, level, top = map(int, re.findall(r"V(\d+)", outline))
     assert dip > 40 + level
@@ -199,7 +199,7 @@ def test_a_run_that_ended_at_once_has_a_report():
     assert "No calls were counted." in texts(alone(result), "text")
     assert report.summary(result).endswith("\ninconclusive")
     result.rounds = [Round(["kill all"], ["kill"], [1, 2, 3], 0.2)]
-    result.timeline = [Second(0, {}, 0, None, None)]
+    result.timeline = [SecondStats(0, {}, 0, None, None)]
     assert "0:00 kill all; nodes 1, 2, 3; never healed" in texts(alone(result), "title")
     assert rows(page_of(result), "rounds")[0][4] == "never healed"
 

@@ -30,10 +30,10 @@ from pathlib import Path
 
 sys.path.insert(0, sys.argv[1])
 from bench.chaos.loads.run_workers import Process
-from bench.chaos.reach import Reach
+from bench.chaos.client_access import ClientAccess
 
 async def main():
-    given = {**Reach("unused:1").environment(), "PYTHONPATH": "modules"}
+    given = {**ClientAccess("unused:1").environment(), "PYTHONPATH": "modules"}
     worker = Process(["idle"], given, Path("out"), Path("log"))
     await worker.busy()
     assert worker.popen.poll() is None, Path("log").read_text()

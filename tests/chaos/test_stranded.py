@@ -6,14 +6,14 @@ from functools import partial
 import pytest
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.loads.stranded import BOUND_S, Flow
+from bench.chaos.loads.stranded import BOUND_S, MessageFlow
 from tests.simulation.devices import SimClock
 from tests.simulation.sockets import SimLoop
 
 
 def check(delay_s_of):
     async def run():
-        flow, loop = Flow("jobs"), asyncio.get_running_loop()
+        flow, loop = MessageFlow("jobs"), asyncio.get_running_loop()
 
         async def put(data):
             loop.call_later(delay_s_of(int(data)), flow.note, data)

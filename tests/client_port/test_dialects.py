@@ -7,7 +7,7 @@ import pytest
 from websockets.asyncio.client import connect
 
 from cluster import ConfigError, NodeConfig, StartError
-from cluster.doors.flo_door import FloDoor
+from cluster.protocols.flo_handler import FloHandler
 from cluster.testing import HOST, HeldPorts
 from flo import FloClient
 from flo.wire import CallContext, Status, encode_request
@@ -262,7 +262,7 @@ async def test_a_subscription_pushes_records_under_its_id(tmp_path):
 
 
 def received(dialect, request):
-    (item,) = FloDoor(NodeConfig("data").limits, dialect=DIALECTS[dialect].tcp).receive(request)
+    (item,) = FloHandler(NodeConfig("data").limits, dialect=DIALECTS[dialect].tcp).receive(request)
     return item
 
 

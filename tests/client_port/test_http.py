@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from cluster import HttpConfig, Limits
-from cluster.doors.http import connection, server
+from cluster.protocols.http import connection, server
 from flo import FloClient
 from tests.client_port.kit import gateway_of, one_node, raw, request, until_blocked
 from tests.support.waiting import until

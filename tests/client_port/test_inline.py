@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.doors.http import connection, server
+from cluster.protocols.http import connection, server
 from tests.client_port.kit import gateway_of, one_node, raw, request
 from tests.support.waiting import until
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from cluster.doors.http.reader import HEAD_BYTES_MAX, Reader, RequestError
+from cluster.protocols.http.reader import HEAD_BYTES_MAX, Reader, RequestError
 from tests.client_port.kit import request
 
 BODY_BYTES_MAX = 200

@@ -6,7 +6,7 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.frames import Frame, Opcode
 
-from cluster.doors.websocket import door
+from cluster.protocols.websocket import handler
 from flo import StreamAppendOptions, StreamCreateOptions, StreamItem
 from flo.wire.messages.core import KvGet, KvPut, Ping
 from flo.wire.messages.queue import QueueDequeue
@@ -130,7 +130,7 @@ def subscribing(client):
 
 
 async def test_subscriptions_end_with_a_connection_that_sent_no_close_frame(node, monkeypatch):
-    monkeypatch.setattr(door, "PING_S", 1000.0)
+    monkeypatch.setattr(handler, "PING_S", 1000.0)
     async with raw(node.endpoint) as client:
         await client.ask("GET /ws", headers=HANDSHAKE)
         subscribing(client)
@@ -234,8 +234,8 @@ async def test_a_slow_client_loses_nothing_and_nothing_is_buffered_for_it(node):
 
 
 async def test_only_a_silent_client_is_ended(node, monkeypatch):
-    monkeypatch.setattr(door, "PING_S", 0.6)
-    monkeypatch.setattr(door, "PONG_S", 0.5)
+    monkeypatch.setattr(handler, "PING_S", 0.6)
+    monkeypatch.setattr(handler, "PONG_S", 0.5)
     async with websocket(node) as answering, raw(node.endpoint) as silent:
         await silent.ask("GET /ws", headers=HANDSHAKE)
         assert await silent.rest() == Frame(Opcode.PING, b"").serialize(mask=False)

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import pytest
 
-from bench.chaos.power import PowerDisk, Record, build_shim, find_compiler, read_journal
+from bench.chaos.power import JournalRecord, PowerDisk, build_shim, find_compiler, read_journal
 from cluster.levels import CHECKPOINTS
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.snapshots import SnapshotInfo
@@ -226,7 +226,7 @@ class Image:
         folders = {inode: dict(names) for inode, names in self.folders.items()}
         return Image(self.root, files, folders, self.graves)
 
-    def undo(self, record: Record) -> None:
+    def undo(self, record: JournalRecord) -> None:
         """Of names, what is not as the operation left it is left alone."""
         if record.kind in "WT":
             data = self.files[record.inode]
@@ -258,14 +258,14 @@ class Image:
                 (path / name).write_bytes(self.files[inode])
 
 
-def cut_power(image: Image, records: list[Record], rng: Random | None) -> None:
+def cut_power(image: Image, records: list[JournalRecord], rng: Random | None) -> None:
     """Undoes what no sync covers: all of it, or with `rng` any sectors, some last names."""
     synced: defaultdict[int, int] = defaultdict(int)
     for each in records:
         if each.kind == "S":
             synced[each.inode] = max(synced[each.inode], each.a)
-    unsynced: defaultdict[int, list[Record]] = defaultdict(list)
-    names: list[Record] = []
+    unsynced: defaultdict[int, list[JournalRecord]] = defaultdict(list)
+    names: list[JournalRecord] = []
     for each in records:
         if each.kind in "WT" and each.offset >= synced[each.inode]:
             unsynced[each.inode].append(each)
@@ -360,7 +360,9 @@ PROGRAMS = {
 """The boot in which each runs, and every entry with which the log may end."""
 
 
-def crashes(before: Image, records: list[Record], boot_id: str) -> Iterator[tuple[str, Image]]:
+def crashes(
+    before: Image, records: list[JournalRecord], boot_id: str
+) -> Iterator[tuple[str, Image]]:
     """What a crash of the process, or of the machine, would leave, and the boot id after it; an
     empty one cannot be read."""
     yield boot_id, before.copy()

@@ -149,7 +149,9 @@ async def write_runs(send, rng, namespace, name):
         await send(runs.RunStart(namespace, run, name, text(), 0, 255, labels, 0, *origin))
         await send(runs.RunSend(namespace, run, text(), text()))
         worker = text()
-        taken = await send(runs.RunTake(namespace, slot, (runs.Served(name),), worker, 1, labels))
+        taken = await send(
+            runs.RunTake(namespace, slot, (runs.ServedFunction(name),), worker, 1, labels)
+        )
         for task in taken.tasks if taken else ():
             steps = (
                 runs.NewStep(text(), text(), int(StepKind.STEP), 1, text(), rng.choice([0, ms])),

@@ -13,7 +13,7 @@ import pytest
 from bench.harness.cluster_view import leader_of_database
 from bench.harness.local_cluster import LocalCluster
 from cluster import Limits, Node, NodeConfig
-from cluster.doors.resp import blocking
+from cluster.protocols.resp import blocking
 from flo.wire.resp import decode_reply
 from tests.access.wires import resp
 from tests.integration.kit import eventually

@@ -7,12 +7,12 @@ from click.testing import CliRunner
 
 from cluster import Node, NodeConfig
 from cluster.assembly.bootstrap import founding_options, open_directory
-from cluster.control.founding import FoundingMismatch
+from cluster.control.bootstrap_config import FoundingMismatch
 from cluster.testing import HOST, free_ports
 from cluster.upkeep.damage import RepairAdvice
 from flo import FloClient
 from flo.cli import main
-from flo.cli.config.load import Given, load
+from flo.cli.config.load import SettingSources, load
 from flo.cli.node import NODE_TABLES, build_config
 
 MEMBERS = ",".join(f"{n}={HOST}:{n}" for n in range(1, 5))
@@ -22,7 +22,9 @@ def opened(folder, **settings):
     """The configuration that `flo node` runs with."""
     settings |= {"data_dir": folder, "id": 1, "cluster": MEMBERS}
     flags = {f"node.{name}": str(value) for name, value in settings.items()}
-    config, directory = open_directory(build_config(load(NODE_TABLES, Given(flags, {}, None))))
+    config, directory = open_directory(
+        build_config(load(NODE_TABLES, SettingSources(flags, {}, None)))
+    )
     directory.close()
     return config
 

@@ -6,7 +6,7 @@ from contextlib import aclosing
 from pathlib import Path
 from random import Random
 
-from cluster.state.recent import Recent
+from cluster.state.recent import ChangeBuffer
 from flo import FloClient, KVChange, PutOptions
 from tests.integration.kit import EXPECTED, eventually
 from tests.integration.nodes_here import NodesHere, all_level, nodes_here
@@ -73,8 +73,8 @@ def _forget_soon(nodes: NodesHere) -> None:
     for node in nodes.running.values():
         for partition in node.partitions.values():
             recent = partition.replica.recent
-            recent.written = Recent(_CHANGES_REMEMBERED, recent.last)
-            recent.gone = Recent(_CHANGES_REMEMBERED, recent.last)
+            recent.written = ChangeBuffer(_CHANGES_REMEMBERED, recent.last)
+            recent.gone = ChangeBuffer(_CHANGES_REMEMBERED, recent.last)
 
 
 async def test_followers_know_what_is_there_after_restarts_and_snapshots(tmp_path: Path) -> None:

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 import httpx
 from websockets.asyncio.client import connect
 
-from cluster.engine.host.auth import GatePorter
+from cluster.engine.host.auth import GateAuthenticator
 from cluster.engine.ironflow import server
-from cluster.engine.ironflow.calls import Reply, Rest, Rpc, ServerStream, Watch, not_found
+from cluster.engine.ironflow.calls import Reply, RestRoute, Rpc, ServerStream, WatchRoute, not_found
 from cluster.engine.ironflow.http import app, probes
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from cluster.gate.grants import ApiKey, KeyTable
 from flo import exceptions
 from flo._util.api_keys import digest_of
@@ -28,16 +28,16 @@ class Door:
     """Each of its handlers does what the word in its request says."""
 
     def __init__(self):
-        self.gate = Gate()
+        self.gate = AccessGate()
         self.waiting = 0
         self.error = not_found("no such thing")
         self.routes = [
             *probes.ROUTES,
-            Rest("POST", "/echo/{word}/{rest*}", self.echo),
-            Rest("GET", "/do/{word}", self.echo),
+            RestRoute("POST", "/echo/{word}/{rest*}", self.echo),
+            RestRoute("GET", "/do/{word}", self.echo),
             Rpc("IronflowService/TriggerSync", self.sync),
             ServerStream("PubSubService/Subscribe", lambda _, asked: self.items(asked["pattern"])),
-            Watch("/watch/{word}", self.watch),
+            WatchRoute("/watch/{word}", self.watch),
         ]
 
     async def do(self, word):
@@ -100,7 +100,7 @@ async def opened(door, caplog, tls=None):
         door.address = listener.getsockname()
         door.url = "http://{}:{}".format(*door.address)
         door.api = app.Api(
-            door.routes, door.gateway, GatePorter(door.gate, tls), [SHOP], ["flo.example"]
+            door.routes, door.gateway, GateAuthenticator(door.gate, tls), [SHOP], ["flo.example"]
         )
         door.server = server.Server(door.api, listener)
         door.serving = asyncio.create_task(door.server.run())

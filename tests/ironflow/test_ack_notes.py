@@ -14,8 +14,8 @@ async def test_more_notes_than_a_commit_holds_are_each_taken_and_removed(endpoin
     async with FloClient(endpoint, namespace=env) as client:
         gateway = client.runs._gateway
         slot, ids = gateway.home(TOPICS), [f"e{n}" for n in range(300)]
-        holder = acks.Holder(SimpleNamespace(gateway=gateway), "sub_1", gets_notes=True)
-        held = acks.Held(SimpleNamespace(attempt=1), 0)
+        holder = acks.AckingSubscriber(SimpleNamespace(gateway=gateway), "sub_1", gets_notes=True)
+        held = acks.UnackedEvent(SimpleNamespace(attempt=1), 0)
         holder.held = dict.fromkeys([*ids, "unanswered"], held)
         notes = [
             SystemChange(acks._note_key("sub_1", each), b'["%b","nak",0,0]' % each.encode())

@@ -9,7 +9,7 @@ from ironflow import PreconditionFailedError
 
 from cluster.engine.ironflow.kv import sweep as kv_sweep
 from cluster.engine.ironflow.kv.store import VALUE_BYTES_MAX
-from cluster.engine.ironflow.shared_state import Sharing
+from cluster.engine.ironflow.shared_state import SharedState
 from flo import FloError, StreamID, StreamTrimOptions
 from flo.functions._sourcing.wildcards import Pattern
 from flo.functions._store import system_keys as _system
@@ -192,7 +192,7 @@ def rows_of_lives(endpoint, env):
 def test_a_deleted_bucket_is_gone_at_once_and_a_later_sweep_ends_a_broken_one(
     client, endpoint, env, monkeypatch
 ):
-    monkeypatch.setattr(Sharing, "is_due", lambda *_: False)
+    monkeypatch.setattr(SharedState, "is_due", lambda *_: False)
     client.kv_buckets({"name": "b"})
     last = [put(client, f"old{number}", number) for number in range(6)][-1]
     commit, pieces = _system.commit, []
@@ -218,7 +218,7 @@ def test_a_deleted_bucket_is_gone_at_once_and_a_later_sweep_ends_a_broken_one(
     assert client.kv_buckets({"name": "b"})["values"] == 0
     assert put(client, "old5", "new", if_none_match="*") > last
     with monkeypatch.context() as patch:
-        patch.setattr(Sharing, "is_due", lambda *_: True)  # As in a new engine.
+        patch.setattr(SharedState, "is_due", lambda *_: True)  # As in a new engine.
         assert keys(client) == ["old5"]
     until_sync(lambda: len(rows_of_lives(endpoint, env)) == 2)
     assert value_of(client.kv_get_buckets_keys("b", "old5")) == "new"

@@ -71,11 +71,15 @@ def anywhere(request, monkeypatch):
             def get(self, key):
                 return None
 
-        def init(self, site, made=acks.Holders.__init__):
+        def init(self, site, made=acks.AckingSubscribers.__init__):
             made(self, site)
             self.by_id = Elsewhere()
 
-        monkeypatch.setattr(acks, "Holders", type("Holders", (acks.Holders,), {"__init__": init}))
+        monkeypatch.setattr(
+            acks,
+            "AckingSubscribers",
+            type("Holders", (acks.AckingSubscribers,), {"__init__": init}),
+        )
 
 
 def test_groups_are_created_listed_updated_and_deleted(rpc, url, env):

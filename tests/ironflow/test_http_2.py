@@ -16,7 +16,7 @@ from websockets.asyncio.client import connect
 
 from cluster.config.certificates import Certificates
 from cluster.engine.ironflow import server
-from cluster.engine.ironflow.calls import Duplex, Reply, Rest
+from cluster.engine.ironflow.calls import Duplex, Reply, RestRoute
 from cluster.engine.ironflow.http import bodies, connections, http_2, probes
 from cluster.engine.ironflow.http import frames as http_2_frames
 from cluster.engine.ironflow.http.connect import frame
@@ -33,7 +33,10 @@ FRAMED = {"content-type": "application/connect+json"}
 class TwoWayDoor(Door):
     def __init__(self):
         super().__init__()
-        self.routes += [Duplex("WorkerService/Connect", self.talk), Rest("PUT", "/back", self.back)]
+        self.routes += [
+            Duplex("WorkerService/Connect", self.talk),
+            RestRoute("PUT", "/back", self.back),
+        ]
 
     async def talk(self, call, requests):
         async for each in requests:

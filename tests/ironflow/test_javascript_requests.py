@@ -12,7 +12,7 @@ from cluster.engine.ironflow.runs import definitions
 from cluster.engine.ironflow.runs.inputs import comparison_in
 from flo import FloClient
 from flo.functions._store.cron import Cron
-from flo.functions._store.schedules import Stored, changed, slots_of
+from flo.functions._store.schedules import StoredSchedule, changed, slots_of
 from tests.ironflow.kit import Poller, call
 
 DAY_MS = 86_400_000
@@ -53,10 +53,10 @@ def test_seconds_are_stored_apart_from_the_rule_that_older_engines_read():
     schedule = schedule_of("TZ=Asia/Tokyo 30 0 9 * * SAT-SUN")
     assert (schedule.cron, schedule.rules) == ("0 9 * * SAT,SUN", "30 0 9 * * SAT,SUN")
     assert Cron(schedule.cron, schedule.timezone).after(0) + 30_000 == slots_of(schedule).after(0)
-    stored = Stored(schedule, 1)
-    assert Stored.decode(stored.encode()) == stored
+    stored = StoredSchedule(schedule, 1)
+    assert StoredSchedule.decode(stored.encode()) == stored
     assert changed(stored, schedule._replace(seconds="5"), DAY_MS).since_ms == DAY_MS
-    assert b"seconds" not in Stored(schedule_of("0 0 9 * * *"), 1).encode()
+    assert b"seconds" not in StoredSchedule(schedule_of("0 0 9 * * *"), 1).encode()
 
 
 async def test_a_rule_with_seconds_starts_runs_within_a_minute(http, endpoint, env):

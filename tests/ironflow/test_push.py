@@ -15,7 +15,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Mount
 
 from cluster.engine.ironflow.runs.runs import read
-from cluster.engine.push.poster import retry_after_ms
+from cluster.engine.push.http_client import retry_after_ms
 from flo import App, FloClient
 from flo.functions._store.endpoints import endpoint_of
 from tests.integration.functions.kit import PATIENCE_S, error_of, seen

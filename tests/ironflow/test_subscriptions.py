@@ -308,4 +308,4 @@ def test_patterns_agree_with_a_plain_matcher():
         pattern = ".".join(wanted)
         assert Pattern(pattern).fits(".".join(parts)) == fits(wanted, parts)
         if fits(wanted, parts) and parts[0] == "run":
-            assert _subscribing.Choice("system." + pattern).may_fit_runs
+            assert _subscribing.TopicFilter("system." + pattern).may_fit_runs

@@ -76,7 +76,7 @@ class Requests(Random):
         return self.pick((), (labels, since_ms, self.pick(0, 1, U64_MAX), self.flag()))
 
     def take(self):
-        served = tuple(wire.Served(name, self.pick(None, 1, U32_MAX)) for name in _NAMES)
+        served = tuple(wire.ServedFunction(name, self.pick(None, 1, U32_MAX)) for name in _NAMES)
         wanted = (self.pick(1, terms.TAKE_MAX), self.rarely((), _LABELS), self.pick(0, 0, 1, 2))
         return wire.RunTake(*self.home(), served, self.name(), *wanted)
 
@@ -127,7 +127,9 @@ class Requests(Random):
         return wire.RunOrder(*self.target(), order, self.step_number(), data)
 
     def commit(self):
-        expected = self.rarely((wire.Expected(self.choice(_KEYS), self.pick(0, U64_MAX)),), ())
+        expected = self.rarely(
+            (wire.ExpectedVersion(self.choice(_KEYS), self.pick(0, U64_MAX)),), ()
+        )
         changes = self.pick((), self.some(self.change))
         posts = self.some(self.post)
         flood = (self.send()._replace(data=b""),) * terms.ITEMS_MAX

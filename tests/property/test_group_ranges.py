@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from cluster.primitives.group import commands, fresh
+from cluster.primitives.group import commands, unwritten
 from cluster.primitives.group.take import DELIVERY
 from flo.wire.messages.outcomes import Outcome
 from tests.support.builds import interpreted_only
@@ -76,7 +76,7 @@ def run(seed, *, rises):
 def test_shortcuts_change_neither_results_nor_rows(seed, monkeypatch):
     with_shortcuts = run(seed, rises=True)
     monkeypatch.setattr(commands, "take_range", lambda *_: b"")
-    monkeypatch.setattr(fresh, "FRESH_MAX", 0)
+    monkeypatch.setattr(unwritten, "FRESH_MAX", 0)
     assert run(seed, rises=True) == with_shortcuts
 
 

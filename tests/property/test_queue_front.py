@@ -7,7 +7,7 @@ from typing import cast
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.primitives.queue.front import LOADED, Front
+from cluster.primitives.queue.front import LOADED, ReadyMessageCache
 from cluster.primitives.queue.messages import READY, Message
 from tests.support.cases import examples
 
@@ -31,7 +31,7 @@ class Queue:
 
     def __init__(self, content: set[int]) -> None:
         self.content = content
-        self.front = Front()
+        self.front = ReadyMessageCache()
         self.scans = 0
 
     def look(self, count: int) -> list[int]:

@@ -5,12 +5,12 @@ from random import Random
 
 import pytest
 
-from cluster.doors.protocols import FIRST_LINE_BYTES, FLO, HTTP, RESP, protocol_of
-from cluster.doors.resp.inline import LINE_BYTES_MAX
-from cluster.doors.resp.reader import Fault, Reader
-from cluster.peers.guests import Visit
 from cluster.peers.identity import Identity
+from cluster.peers.join_connections import OutgoingJoin
 from cluster.primitives.redis.replies import bulks
+from cluster.protocols.detection import FIRST_LINE_BYTES, FLO, HTTP, RESP, protocol_of
+from cluster.protocols.resp.inline import LINE_BYTES_MAX
+from cluster.protocols.resp.reader import InvalidRequest, Reader
 
 BODY = b"\r\nSET stolen 1\r\n" + bulks([b"SET", b"stolen", b"1"])
 METHODS = b"GET POST PUT PRI COPY UNLINK SUBSCRIBE M-SEARCH SET del FLO F *1 ' x".split()
@@ -100,7 +100,7 @@ def test_a_line_may_have_exactly_its_limit():
     assert parsed(b"ECHO " + word, b"\r\n") == [(b"ECHO", word)]
     for pieces in ([b"ECHO a" + word + b"\r\n"], [b"ECHO a" + word, b"\r"]):
         [fault] = parsed(*pieces)
-        assert isinstance(fault, Fault)
+        assert isinstance(fault, InvalidRequest)
         assert "at most 65536 bytes" in fault.text
 
 
@@ -121,5 +121,5 @@ def test_what_is_no_http(data, protocol):
 
 async def test_a_node_at_the_wrong_port_is_not_waited_for():
     identity = Identity("00" * 16, "ab" * 16, 0, 19, "", is_founder=False)
-    hello = Visit(identity, None, []).link.handshake.start()
+    hello = OutgoingJoin(identity, None, []).link.handshake.start()
     assert verdicts(hello) == {FLO}

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from cluster.doors.resp.reader import Fault, Reader
 from cluster.primitives.redis.replies import bulks, too_long
+from cluster.protocols.resp.reader import InvalidRequest, Reader
 
 VALUE_BYTES_MAX = 10_000
 
@@ -30,7 +30,7 @@ def commands(rng, lengths):
 
 
 def test_commands_arrive_whole_however_they_are_split():
-    refusal = Fault(too_long(VALUE_BYTES_MAX + 1, VALUE_BYTES_MAX), False)
+    refusal = InvalidRequest(too_long(VALUE_BYTES_MAX + 1, VALUE_BYTES_MAX), False)
     for seed in range(300):
         rng = Random(seed)
         sent = commands(rng, (0, 1, 2, 9, 10, 99, VALUE_BYTES_MAX, VALUE_BYTES_MAX + 1))
@@ -49,7 +49,11 @@ def test_damaged_input_means_the_same_however_it_is_split():
         data[at : at + rng.randrange(3)] = rng.choices(b"\r\n*$-09x\xff", k=rng.randrange(3))
         found = parsed(bytes(data))
         assert parsed(bytes(data), rng) == found, seed
-        ends = [at for at, each in enumerate(found) if isinstance(each, Fault) and each.is_fatal]
+        ends = [
+            at
+            for at, each in enumerate(found)
+            if isinstance(each, InvalidRequest) and each.is_fatal
+        ]
         assert ends in ([], [len(found) - 1]), seed
         fatal += len(ends)
     assert fatal > 1000

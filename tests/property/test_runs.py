@@ -3,7 +3,7 @@
 import pytest
 
 from bench.chaos.loads.run_audit import audit
-from cluster.gate.ask import Ask, Asker
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.levels import NEWEST
 from cluster.partition.replica import Replica
 from cluster.primitives.runs import rows
@@ -80,7 +80,9 @@ def admitted(requests, partition):
             body = codec.decode_request(codec.encode_request(request), VALUE_BYTES_MAX_DEFAULT)
         except ProtocolError:
             continue
-        if type(body) in WITH_LATER_FIELDS and has_later_fields(Ask(body, None, Asker())):
+        if type(body) in WITH_LATER_FIELDS and has_later_fields(
+            ClientRequest(body, None, ProtocolLimits())
+        ):
             operation = WITH_LATER_FIELDS[type(body)]
         if operation.early is None or operation.early(body) is None:
             calls.append((operation, operation.arguments(body)))

@@ -14,7 +14,6 @@ from cluster.primitives.kv.bounds import DEFAULT_BYTES
 from cluster.primitives.kv.commands import EXPIRES_AT_MS_MAX, TTL_TOO_LONG, kv_scan
 from cluster.primitives.kv.history import DEAD_MS, Version
 from cluster.primitives.kv.json_path import JsonError
-from cluster.primitives.kv.kept import RING, UNIT_BYTES, VERSION_BYTES, Kept
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.layouts import (
     DELETE,
@@ -25,6 +24,12 @@ from cluster.primitives.kv.layouts import (
     JSON_DELETE,
     JSON_SET,
     PUT,
+)
+from cluster.primitives.kv.retained_versions import (
+    RING,
+    UNIT_BYTES,
+    VERSION_BYTES,
+    RetainedVersions,
 )
 from cluster.state.commands import BELOW_FLOOR, OPEN_SESSION, SESSION_UNKNOWN, Command, Result
 from cluster.state.sessions import SESSION_IDLE_MS
@@ -187,11 +192,11 @@ class Model:
             kept.append(version)
         self.written[key] = kept[::-1]
 
-    def _kept(self, key: bytes) -> Kept | None:
+    def _kept(self, key: bytes) -> RetainedVersions | None:
         """What the key's record says of its earlier versions: nothing if all are there, and
         small."""
         sizes = [VERSION_BYTES + len(each.value) for each in self.written[key]]
-        kept = Kept(len(sizes), sum(max(0, size - UNIT_BYTES) for size in sizes))
+        kept = RetainedVersions(len(sizes), sum(max(0, size - UNIT_BYTES) for size in sizes))
         if self.history_bytes is None or not self.writes[key]:
             return None
         if self.all_counted and kept == (min(self.writes[key], RING), 0):

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, cast
 from cluster.primitives.kv.commands import kv_scan
 from cluster.primitives.kv.layouts import DELETE, PUT
 from cluster.primitives.kv.removal import DELETE_PREFIX
-from cluster.primitives.kv.watch import Place, watch
+from cluster.primitives.kv.watch import WatchCursor, watch
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.primitives.view import View
 from cluster.state.commands import EMPTY
-from cluster.state.recent import Recent
+from cluster.state.recent import ChangeBuffer
 from flo.wire.status import Reason
 from tests.support.cases import examples, for_each
 from tests.unit.state.helpers import NAMESPACE, Bench, delete, expire, put
@@ -32,7 +32,7 @@ class Watcher:
         self.bench = bench
         self.known: dict[bytes, bytes] = {}
         self.told = self.lost = 0
-        self.place = Place(0, 0, 0, b"")
+        self.place = WatchCursor(0, 0, 0, b"")
         self._asked = (NAMESPACE, prefix, exact, max_bytes)
 
     def ask(self) -> bool:
@@ -42,12 +42,12 @@ class Watcher:
             view = View(txn, stamp_ms, None, level=replica.level, recent=replica.recent)
             result = watch(view, (*self._asked, False, *self.place))
         if result[0] == EMPTY:
-            self.place = Place(*cast("tuple[int, int, int, bytes]", result[1])[5:])
+            self.place = WatchCursor(*cast("tuple[int, int, int, bytes]", result[1])[5:])
             return False
         _, lost, more, place, changes = cast(
-            "tuple[int, bool, bool, Place, list[tuple[bytes, int, bytes | None]]]", result
+            "tuple[int, bool, bool, WatchCursor, list[tuple[bytes, int, bytes | None]]]", result
         )
-        self.place = Place(*place)
+        self.place = WatchCursor(*place)
         assert more or self.place.listed is None
         if lost:
             self.lost += 1
@@ -97,7 +97,7 @@ def _command(rng: Random, number: int) -> Command:
 def _limit(bench: Bench, most: int) -> None:
     """So few changes are remembered that watchers fall behind."""
     recent = bench.replica.recent
-    recent.written, recent.gone = Recent(most, recent.last), Recent(most, recent.last)
+    recent.written, recent.gone = ChangeBuffer(most, recent.last), ChangeBuffer(most, recent.last)
 
 
 def test_the_first_pass_tells_each_key_once() -> None:

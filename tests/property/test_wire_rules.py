@@ -31,7 +31,7 @@ from flo.wire.limits import TTL_MS_MAX, check_namespace
 from flo.wire.messages.engine import Match, SystemChange
 from flo.wire.messages.export import ExportRead, ImportRows
 from flo.wire.messages.group import SettledRecord
-from flo.wire.messages.kv_watch import KvPlace, KvWatch
+from flo.wire.messages.kv_watch import KvWatch, KvWatchCursor
 from flo.wire.messages.outcomes import Outcome, Retries
 from flo.wire.messages.queue import (
     QueueDequeue,
@@ -41,7 +41,7 @@ from flo.wire.messages.queue import (
     QueueSettle,
     SettledMessage,
 )
-from flo.wire.messages.run import Expected, Lease, Post, Served, Settings
+from flo.wire.messages.run import ExpectedVersion, Lease, Post, ServedFunction, Settings
 from flo.wire.messages.run_rules import Rules
 from flo.wire.messages.worker import WorkerProcess
 from flo.wire.rules import checked
@@ -129,7 +129,7 @@ VALUES: dict[object, tuple[object, ...]] = {
     tuple[Post, ...]: some((PUT, *varied(START), KvGet(b"default", b"k"), None), 257, 1001),
     **{
         tuple[type(each), ...]: some(varied(each), 257, 1001)
-        for each in (Served(b"f"), Lease(RUN, 1), Expected(b"k", 1), NEW_STEP, NOTE)
+        for each in (ServedFunction(b"f"), Lease(RUN, 1), ExpectedVersion(b"k", 1), NEW_STEP, NOTE)
     },
     tuple[Match, ...]: some(varied(Match(b"e", b"id", b"7", b"0f")), 1001),
     tuple[SystemChange, ...]: some(varied(SystemChange(b"k", b"v")), 257),
@@ -141,8 +141,8 @@ VALUES: dict[object, tuple[object, ...]] = {
     get_type_hints(ExportRead)["after"]: ((), (2, b"default", b"k"), (2, b"default"), (99, 1)),
     get_type_hints(ImportRows)["rows"]: ((), ((0, (2, b"default", b"k", 1, 1, 0, b"v")),)),
     get_type_hints(KvWatch)["place"]: (
-        *(KvPlace(number, 1, 0, None) for number in NUMBERS),
-        *(KvPlace(1, 1, 0, text) for text in TEXTS),
+        *(KvWatchCursor(number, 1, 0, None) for number in NUMBERS),
+        *(KvWatchCursor(1, 1, 0, text) for text in TEXTS),
         None,
     ),
     tuple[int, ...]: some(NUMBERS, 10_000, 10_001),

@@ -10,8 +10,8 @@ _ENTRY = st.integers(1, 2**63 - 1)
 _DIGEST = st.binary(min_size=backup.DIGEST_BYTES, max_size=backup.DIGEST_BYTES)
 _OWN = {
     backup.BackupPlan: (),
-    backup.CutMake: (st.booleans(),),
-    backup.CutDigest: (_U16, _U16, _ENTRY),
+    backup.RestorePointCreate: (st.booleans(),),
+    backup.RestorePointDigest: (_U16, _U16, _ENTRY),
     backup.SnapshotTake: (_U16, _U16, _U63),
     backup.SnapshotRead: (_U16, _U16, _DIGEST, _U63),
     backup.LogRead: (_U16, _U16, _ENTRY, _ENTRY),

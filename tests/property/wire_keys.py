@@ -13,11 +13,11 @@ from flo.wire.messages.kv_watch import (
     KvChange,
     KvChanges,
     KvDeletePrefix,
-    KvPlace,
     KvPrefixDeleted,
     KvTtl,
     KvTtlLeft,
     KvWatch,
+    KvWatchCursor,
 )
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 _NAMES = st.lists(st.integers(1, 255), min_size=1, max_size=63).map(bytes)
 _U16, _U32, _U64 = (st.integers(0, (1 << bits) - 1) for bits in (16, 32, 64))
-_PLACES = st.builds(KvPlace, _U64, _U64, _U64, st.none() | _NAMES | st.just(b""))
+_PLACES = st.builds(KvWatchCursor, _U64, _U64, _U64, st.none() | _NAMES | st.just(b""))
 _CHANGES = st.builds(KvChange, _NAMES, _U64, st.none() | st.binary(max_size=100))
 _WAITS = st.integers(0, WAIT_MS_MAX)
 

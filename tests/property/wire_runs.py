@@ -71,14 +71,14 @@ _POSTS = few(
 _SETTINGS = st.builds(run.Settings, LIMIT, MS, MS, MS, MS, MS, MS, FLAG)
 _STEPS = few(st.builds(run.NewStep, DATA, NAME, upto(7), upto(2), DATA, maybe(MS), RUN, FLAG))
 _NOTES = few(st.builds(run.Note, NAME, DATA, U64))
-_SERVED = few(st.builds(run.Served, NAME, maybe(U32)), 1)
+_SERVED = few(st.builds(run.ServedFunction, NAME, maybe(U32)), 1)
 _REPORT = (NS, RUN, U64, U64, NAME, upto(7), DATA, NAME, maybe(MS), _STEPS, few(STEP))
 _RULES = st.builds(
     Rules, FLAG, U32, FLAG, DATA, U32, MS, MS, MS, few(st.builds(CancelOn, NAME, DATA)), FLAG, MS
 )
 _POSITION = st.binary(max_size=32)
 _MATCHES = few(st.builds(engine.Match, NAME, DATA, DATA, _POSITION))
-_EXPECTED = few(st.builds(run.Expected, NAME, U64))
+_EXPECTED = few(st.builds(run.ExpectedVersion, NAME, U64))
 _WRITES = few(st.builds(engine.SystemChange, NAME, maybe(DATA), MS))
 _SHORT = NAME.map(lambda name: name[:200])
 _STATUS_NAME = st.sampled_from([b"", *[each.encode() for each in workflow.STATUSES]])
@@ -89,7 +89,7 @@ _OF_ENGINE = {
     engine.RunNotes: (RUN, U64, LIMIT),
     engine.EventPaths: (U16, few(NAME)),
     engine.EventListeners: (U16, _MATCHES, LIMIT),
-    engine.RunHear: (RUN, maybe(STEP), _POSITION, DATA),
+    engine.RunDeliverEvent: (RUN, maybe(STEP), _POSITION, DATA),
     engine.SystemRead: (U16, DATA, DATA, LIMIT, maybe(U64), WAIT),
     engine.SystemCommit: (U16, _EXPECTED, _WRITES, _POSTS),
     SecretSeal: (NAME, DATA),

@@ -41,7 +41,7 @@ class Driver:
         return self.id_of(name)
 
     async def take(self, name):
-        served = (wire.Served(name, 3),)
+        served = (wire.ServedFunction(name, 3),)
         taken = await self.ask(wire.RunTake(NS, self.slot(name), served, b"w", wait_ms=10_000))
         return taken.tasks[0]
 

@@ -8,8 +8,8 @@ from redis import Redis
 
 from bench.harness.cluster_view import wait_until_settled
 from cluster.levels import LARGE_REDIS, NEWEST
-from cluster.primitives.redis import zset_sweep
 from cluster.primitives.redis.running import homes
+from cluster.primitives.redis.zsets import index_backfill as zset_sweep
 from cluster.restore.repartition import repartitioned
 from cluster.restore.states import States
 from cluster.state.freeze import FREEZE

@@ -1,7 +1,7 @@
 """HyperLogLog in the random comparison. Other commands leave its keys alone: the servers may
 store the same registers in different bytes."""
 
-from cluster.primitives.redis import hll_format
+from cluster.primitives.redis.hll import encoding as hll_format
 from tests.resp.area import Area
 from tests.resp.connection import Command, Reply
 from tests.resp.grammar import Arguments

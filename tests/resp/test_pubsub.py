@@ -6,9 +6,9 @@ from secrets import randbits
 
 import pytest
 
-from cluster.doors.resp.pubsub import GLOB_BYTES_MAX
-from cluster.doors.resp.subscriptions import CLIENT_BYTES_MAX, LISTED_BYTES_MAX, NODE_BYTES_MAX
-from cluster.primitives.redis.publications import CHANNEL_BYTES_MAX
+from cluster.primitives.redis.scripts.publications import CHANNEL_BYTES_MAX
+from cluster.protocols.resp.pubsub import GLOB_BYTES_MAX
+from cluster.protocols.resp.subscriptions import CLIENT_BYTES_MAX, LISTED_BYTES_MAX, NODE_BYTES_MAX
 from tests.resp.connection import Connection, words
 from tests.resp.grammar_pubsub import CHANNELS, PUBLISHER, random_steps
 

@@ -16,7 +16,7 @@ from cluster.partition.partition import Partition
 from cluster.raft import messages
 from cluster.raft.core import Core
 from cluster.raft.group import RaftGroup
-from cluster.raft.inbound import Inbound
+from cluster.raft.inbound import InboundFilter
 from cluster.raft.journal import CoreJournal
 from cluster.raft.messages import AppendReply
 from cluster.raft.outbox import Outbox
@@ -25,7 +25,7 @@ from cluster.raft.replication import Replication
 from cluster.raft.types import NodeId
 from cluster.routing.calls import Call
 from cluster.routing.dispatch import Dispatcher
-from cluster.routing.forwarding import Forwarding
+from cluster.routing.forwarding import CallForwarder
 from cluster.routing.messages import FORWARD_REPLY
 from cluster.state.commands import Result
 from cluster.state.sessions import Sessions
@@ -72,7 +72,7 @@ def inner(owner: object, name: str) -> object:
     return getattr(owner, name)
 
 
-def core_of(inbound: Inbound) -> Core:
+def core_of(inbound: InboundFilter) -> Core:
     return cast("Core", inner(inbound, "_core"))
 
 
@@ -102,10 +102,10 @@ def hide_nothing(patch: pytest.MonkeyPatch) -> None:
 def replies_without_term(patch: pytest.MonkeyPatch) -> None:
     """Row 3: replies of any term count."""
 
-    def about_me(self: Inbound, term: int) -> bool:
+    def about_me(self: InboundFilter, term: int) -> bool:
         return core_of(self).is_leader
 
-    patch.setattr(Inbound, "_is_about_my_leadership", about_me)
+    patch.setattr(InboundFilter, "_is_about_my_leadership", about_me)
 
 
 def resets_without_cause(patch: pytest.MonkeyPatch) -> None:
@@ -139,11 +139,11 @@ def leader_counts_what_it_has_not_synced(patch: pytest.MonkeyPatch) -> None:
 def votes_counted_by_message(patch: pytest.MonkeyPatch) -> None:
     """Row 14: repeated votes of one voter count."""
 
-    def on_vote_reply(self: Inbound, sender: NodeId, fields: list[object]) -> None:
+    def on_vote_reply(self: InboundFilter, sender: NodeId, fields: list[object]) -> None:
         term = messages.decode_vote_reply(fields)[0]
         core_of(self).receive(sender, {"type": "response_vote", "term": term})
 
-    patch.setattr(Inbound, "_on_vote_reply", on_vote_reply)
+    patch.setattr(InboundFilter, "_on_vote_reply", on_vote_reply)
 
 
 def votes_forgotten(patch: pytest.MonkeyPatch) -> None:
@@ -177,10 +177,10 @@ def campaign_without_asking(patch: pytest.MonkeyPatch) -> None:
 def old_leaders_are_not_told(patch: pytest.MonkeyPatch) -> None:
     """Row 32: a leader of an old term is not told about the new one."""
 
-    def tell(self: Inbound, peer: NodeId) -> None:
+    def tell(self: InboundFilter, peer: NodeId) -> None:
         pass
 
-    patch.setattr(Inbound, "_tell_term", tell)
+    patch.setattr(InboundFilter, "_tell_term", tell)
 
 
 def reads_without_confirmation(patch: pytest.MonkeyPatch) -> None:
@@ -216,12 +216,12 @@ def reads_before_the_first_entry_of_the_term(patch: pytest.MonkeyPatch) -> None:
 def dirty_replies_to_reads(patch: pytest.MonkeyPatch) -> None:
     """Row 25: a follower confirms reads for any leader, even one of an old term."""
 
-    def on_probe(self: Inbound, sender: NodeId, fields: list[object]) -> None:
+    def on_probe(self: InboundFilter, sender: NodeId, fields: list[object]) -> None:
         probe = messages.decode_probe(fields)
         reply = (messages.PROBE_REPLY, 0, probe.term, probe.round)
         cast("Outbox", inner(self, "_outbox")).send_early((sender, reply))
 
-    patch.setattr(Inbound, "_on_probe", on_probe)
+    patch.setattr(InboundFilter, "_on_probe", on_probe)
 
 
 def log_forgets_what_no_snapshot_holds(patch: pytest.MonkeyPatch) -> None:
@@ -341,22 +341,22 @@ def late_answers_are_told_as_not_run(patch: pytest.MonkeyPatch) -> None:
 def answers_find_the_wrong_calls(patch: pytest.MonkeyPatch) -> None:
     """Forwarded calls outlive their connection, so an answer on the next one may match a wrong
     call."""
-    receive = Forwarding.receive
+    receive = CallForwarder.receive
 
-    def peer_lost(self: Forwarding, node: NodeId) -> None:
+    def peer_lost(self: CallForwarder, node: NodeId) -> None:
         for call in (
             cast("dict[NodeId, dict[int, Call]]", inner(self, "_out")).get(node, {}).values()
         ):
             call.on_unknown()
 
-    def received(self: Forwarding, node: NodeId, message: list[object]) -> None:
+    def received(self: CallForwarder, node: NodeId, message: list[object]) -> None:
         out = cast("dict[NodeId, dict[int, Call]]", inner(self, "_out")).get(node, {})
         if message[0] == FORWARD_REPLY and out:
             message = [*message[:2], min(out), *message[3:]]
         receive(self, node, message)
 
-    patch.setattr(Forwarding, "peer_lost", peer_lost)
-    patch.setattr(Forwarding, "receive", received)
+    patch.setattr(CallForwarder, "peer_lost", peer_lost)
+    patch.setattr(CallForwarder, "receive", received)
 
 
 ABLATIONS = [

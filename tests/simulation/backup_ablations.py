@@ -3,12 +3,13 @@ compiled build."""
 
 from functools import partial
 
-from cluster.backup.holds import APPEND, HOLD
+from cluster.backup.write_barriers import APPEND, HOLD
 from tests.simulation.node import SimNode
 
 
 def switch_off(patch, code, replacement):
-    """`replacement` gets the node, its `Holds`, the real call, and the arguments of that."""
+    """`replacement` gets the node, its `WriteBarriers`, the real call, and the arguments of
+    that."""
     assemble = SimNode._assemble
 
     def assemble_without(node):

@@ -4,7 +4,7 @@ from hashlib import blake2b
 from itertools import count
 
 from cluster.control.topology import CONTROL
-from cluster.gate.ask import Ask, Asker
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.storage.records import Entry
 from flo._util.api_keys import digest_of
 from flo.wire.crc import crc32
@@ -61,11 +61,14 @@ class Script:
         except StopIteration:
             self.is_busy = False
             return
-        self.is_cutting = isinstance(body, wire.CutMake)
+        self.is_cutting = isinstance(body, wire.RestorePointCreate)
         if body is not None:
             node = self.rng.choice(nodes)
             self.waits_at = node.node_id
-            node.ask(Ask(body, CallContext(deadline_ms=600), Asker()), self._answers.append)
+            node.ask(
+                ClientRequest(body, CallContext(deadline_ms=600), ProtocolLimits()),
+                self._answers.append,
+            )
 
     def finish(self):
         self.faults_are_over = True
@@ -196,7 +199,7 @@ class Backup(Script):
         for _ in range(self.rng.randrange(8)):
             yield None
         with_digests, asked = is_last or self.rng.random() < 0.5, self.ledger.tick()
-        made = yield wire.CutMake(with_digests)
+        made = yield wire.RestorePointCreate(with_digests)
         if _has_failed(made):
             met["cut refused"] += made is not None
             met["two cuts at once"] += made is not None and "another restore point" in made.message
@@ -215,7 +218,7 @@ class Backup(Script):
 
     def _digest(self, mark):
         for _ in range(_TRIES):
-            answer = yield wire.CutDigest(mark.node, mark.partition, mark.entry)
+            answer = yield wire.RestorePointDigest(mark.node, mark.partition, mark.entry)
             if _has_failed(answer):
                 break
             if answer.digest:

@@ -4,7 +4,7 @@ from dataclasses import replace
 from random import Random
 from typing import NamedTuple
 
-from cluster.backup.holds import HOLD_S
+from cluster.backup.write_barriers import HOLD_S
 from cluster.control.topology import CONTROL
 from cluster.partition.partition import Partition
 from tests.simulation.backup_aims import AIMS

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
-from cluster.gate.ask import Ask, Asker
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from flo.wire.messages import core as wire
 from flo.wire.messages.engine import EngineTake, SystemRead
 from flo.wire.messages.group import GroupRead
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 NAMESPACE = b"sim"
 _HANG_UP = 0.5
-_ASKER = Asker()
+_ASKER = ProtocolLimits()
 _DEADLINES_MS = (200, 600, 2_000)
 _NOT_NOW = frozenset(
     (
@@ -222,7 +222,9 @@ class Client(ABC, Generic[C]):
         call.tries += 1
         context = self.context_of(call)
         answered = partial(self._answered, call, call.tries)
-        self._hang_up = self.world.nodes[node_id].ask(Ask(call.body, context, _ASKER), answered)
+        self._hang_up = self.world.nodes[node_id].ask(
+            ClientRequest(call.body, context, _ASKER), answered
+        )
 
     def _hears_nothing(self) -> None:
         """Gives up the current try. Its command may still run."""

@@ -9,9 +9,9 @@ from random import Random
 from threading import Lock
 from typing import NamedTuple, ParamSpec, TypeVar
 
-from cluster.control import holdings
+from cluster.control import local_replicas
+from cluster.control.bootstrap_config import BootstrapConfig
 from cluster.control.data_directory import DataDirectory
-from cluster.control.founding import FoundingConfig
 from cluster.gate.grants import KeyTable
 from cluster.storage.files import Storage
 from cluster.storage.sealed_files import DataDirectoryError
@@ -162,7 +162,7 @@ class SimDirectory(DataDirectory):
     without files."""
 
     def __init__(
-        self, founding: FoundingConfig, node_id: int, *, generation: int, storage: SimStorage
+        self, founding: BootstrapConfig, node_id: int, *, generation: int, storage: SimStorage
     ) -> None:
         self.path = Path("simulated")
         self.founding = founding
@@ -170,7 +170,7 @@ class SimDirectory(DataDirectory):
         self.generation = 0
         self.incarnation = f"{node_id:016x}{generation:016x}"
         self.replaces_one = generation > 0
-        self.held = holdings.of_founder(founding, node_id)
+        self.held = local_replicas.of_founder(founding, node_id)
         self._held_lock = Lock()
         self._peers = {}
         self._has_holdings = False

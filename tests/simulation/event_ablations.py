@@ -8,12 +8,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cluster.engine import followers_events, schedules
-from cluster.primitives.runs import lanes, listens, steps
+from cluster.primitives.runs import event_listeners, flow_control, steps
 from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._store import system_keys as _system
 from flo.functions._store.events import CURSOR, TRIGGERS
 from flo.functions._store.schedules import Memo
-from flo.wire.messages.engine_terms import Listen
+from flo.wire.messages.engine_terms import EventWait
 from flo.wire.messages.run_ids import new_id
 from tests.simulation.ablations import SwitchOff
 from tests.simulation.plan import STEPS
@@ -56,7 +56,7 @@ def batches_go_on_behind_a_listening_run(patch: pytest.MonkeyPatch) -> None:
 
 
 def positions_of_listens_are_ignored(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(listens, "counts", lambda *_: True)
+    patch.setattr(event_listeners, "counts", lambda *_: True)
 
 
 def elapsed_waits_go_on_listening(patch: pytest.MonkeyPatch) -> None:
@@ -66,18 +66,18 @@ def elapsed_waits_go_on_listening(patch: pytest.MonkeyPatch) -> None:
     def end_wait(context, run, step, status):
         real(context, run, step, status)
         if (step.kind, status) == (steps.EVENT, steps.ELAPSED):
-            listens.add(context.txn, run, step.number, step.name, Listen(b"f" * 32))
+            event_listeners.add(context.txn, run, step.number, step.name, EventWait(b"f" * 32))
 
     patch.setattr(steps, "end_wait", end_wait)
 
 
 def lanes_have_no_limit(patch: pytest.MonkeyPatch) -> None:
-    real = lanes.function_of
+    real = flow_control.function_of
 
     def function_of(context, run):
         return SimpleNamespace(rules=real(context, run).rules._replace(concurrency=0))
 
-    patch.setattr(lanes, "function_of", function_of)
+    patch.setattr(flow_control, "function_of", function_of)
 
 
 def ids_of_slots_are_not_derived(patch: pytest.MonkeyPatch) -> None:

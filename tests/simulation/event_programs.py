@@ -6,15 +6,15 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
 from cluster.engine import followers, schedules
-from cluster.engine.work import Work
+from cluster.engine.work import TaskContext
 from cluster.engine.workflows import deploy
 from cluster.engine.workflows.definition import parse
 from cluster.engine.workflows.interpreter import Interpreter
 from flo.exceptions import ConflictError, ServerError
 from flo.functions._runtime import registration as _announcing
-from flo.functions._runtime.journal import Ending, Journal
+from flo.functions._runtime.journal import Journal, TaskOutcome
 from flo.functions._store.event_records import Event, listen_of
-from flo.functions._store.followers import Followed, stream_slot
+from flo.functions._store.followers import FollowerEntry, stream_slot
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import Memo, Schedule, set_schedule
 from flo.functions._store.triggers import StreamTrigger, set_stream_trigger
@@ -159,7 +159,7 @@ async def remove_schedules(program: Program) -> None:
 async def work(ledger: EventLedger, partition: int, program: Program) -> None:
     """It has its own gateway, since waiting for the lock of a shared event index needs a loop."""
     gateway = program.gateway_of(NAMESPACE)
-    served = tuple(wire.Served(each) for each in names.SERVED)
+    served = tuple(wire.ServedFunction(each) for each in names.SERVED)
     while True:
         take = wire.RunTake(NAMESPACE, partition, served, b"worker", wait_ms=program.wait_ms)
         with suppress(LostError, ServerError):
@@ -178,7 +178,7 @@ async def _work_on(
     journal.load(task.steps)
     step_id = b"%d" % ledger.tick()
     if task.function == names.WAITER and _replay_waits(journal):
-        await journal.report(Ending(Next.WAIT))
+        await journal.report(TaskOutcome(Next.WAIT))
     elif task.function == names.WAITER and len(journal.stored) < names.WAITS:
         wanted, ms = rng.choice((None, *range(names.IDS))), rng.choice((None, None, 500, 2000))
         wait = ledger.waits[step_id] = Wait(ledger.tick(), id=wanted, ms=ms)
@@ -187,14 +187,14 @@ async def _work_on(
         if function._policy.early_events:
             journal.use_early_events()
         journal.early.unsearched[journal.add(step)] = None
-        await journal.report(Ending(Next.WAIT))
+        await journal.report(TaskOutcome(Next.WAIT))
         wait.answered = ledger.tick()
     elif task.function == names.NARROW and not task.step_count:
         ms = rng.randrange(100, 1500 if program.has_faults else 200)
         journal.add(wire.NewStep(step_id, b"sleep", StepKind.SLEEP.value, _OPEN, ms=ms))
-        await journal.report(Ending(Next.WAIT))
+        await journal.report(TaskOutcome(Next.WAIT))
     else:
-        await journal.report(Ending(Next.COMPLETE, b"null"))
+        await journal.report(TaskOutcome(Next.COMPLETE, b"null"))
         ledger.completed[task.run] = ledger.tick()
 
 
@@ -213,7 +213,7 @@ def _replay_waits(journal: Journal) -> bool:
 
 async def follow(ledger: EventLedger, partition: int, function: bytes, program: Program) -> None:
     """Follows the events, or the trigger of a function, once the registry says so."""
-    followed = Followed(NAMESPACE, function)
+    followed = FollowerEntry(NAMESPACE, function)
     while True:
         await program.pause(0, 0.3)
         try:
@@ -233,7 +233,7 @@ async def follow(ledger: EventLedger, partition: int, function: bytes, program: 
             pass
 
 
-async def _await_registry(program: Program, partition: int, followed: Followed) -> None:
+async def _await_registry(program: Program, partition: int, followed: FollowerEntry) -> None:
     gateway, body = program.gateway_of(ENGINE), SystemRead(ENGINE, partition, followed.key)
     page = await gateway.ask(body, partition)
     if not page.rows:
@@ -256,14 +256,14 @@ async def serve(ledger: EventLedger, partition: int, program: Program) -> None:
         take = EngineTake(ENGINE, partition, b"engine", wait_ms=program.wait_ms)
         with suppress(LostError, ServerError):
             for _, task in (await gateway.ask(take, partition)).tasks:
-                turn = Work(gateway, task, b"engine")
+                turn = TaskContext(gateway, task, b"engine")
                 if task.function.startswith(SCHEDULE):
                     await _serve_schedule(ledger, program, turn)
                 else:
                     await gateway.write(await interpreter.serve(turn), slot_of_id(task.run))
 
 
-async def _serve_schedule(ledger: EventLedger, program: Program, turn: Work) -> None:
+async def _serve_schedule(ledger: EventLedger, program: Program, turn: TaskContext) -> None:
     """A gateway of its own records the task's first look at the clock."""
     readings: list[int] = []
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from cluster.findings.partitions import AWAITS_COPY
 from cluster.raft.types import NodeId
-from cluster.upkeep.space import Space
+from cluster.upkeep.space import SpaceUsage
 from tests.simulation.devices import RIGHT_OFFSET_MS, flip_bit
 from tests.simulation.node import SimNode
 from tests.simulation.releases import NEXT, PRESENT
@@ -296,7 +296,7 @@ def _state_is_damaged(world: World) -> None:
 def _compact(world: World) -> None:
     if (node := victim(world)).runs:
         reclaiming = node.parts.reclaiming
-        space_of, reclaiming.space_of = reclaiming.space_of, lambda _: Space(1 << 30)
+        space_of, reclaiming.space_of = reclaiming.space_of, lambda _: SpaceUsage(1 << 30)
         reclaiming.compact_all()
         reclaiming.space_of = space_of
 

@@ -7,8 +7,8 @@ from random import Random
 
 from cluster.control.topology import CONTROL
 from cluster.gate import refusals
-from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.peers.packing import pack_message
 from cluster.services.access import ACCESS
 from flo._util.api_keys import digest_of
@@ -75,7 +75,10 @@ class KeyRun(Run):
             again_at = now + _GIVE_UP_S
             body = wire.KeyCreate(key.name, digest_of(key.name), wire.WRITE, NAMESPACE)
             body = wire.KeyRemove(key.name) if key.is_being_removed else body
-            node.ask(Ask(body, None, Asker()), partial(self._changed, operator, key, body))
+            node.ask(
+                ClientRequest(body, None, ProtocolLimits()),
+                partial(self._changed, operator, key, body),
+            )
         self._operators[operator] = key, again_at
 
     def _changed(self, operator, key, body, answer):
@@ -105,7 +108,9 @@ class KeyRun(Run):
         self.met["behind"] += refusal is refusals.KEYS_BEHIND
         if refusal is None:
             self.met["let in"] += 1
-            node.router.run(Ask(body, None, Asker(), caller), lambda _answer: None)
+            node.router.run(
+                ClientRequest(body, None, ProtocolLimits(), caller), lambda _answer: None
+            )
         elif key.created and not key.is_being_removed and not node.directory.replaces_one:
             is_known = node.node_id not in key.created.unconfirmed
             assert not is_known or refusal is refusals.KEYS_BEHIND, f"{key}: {refusal.message}"
@@ -126,7 +131,9 @@ class KeyRun(Run):
         nodes = list(self.world.nodes.values())
         assert len({node.partitions[CONTROL].replica.digest() for node in nodes}) == 1
         pages = []
-        nodes[0].ask(Ask(wire.AuditRead(limit=1000), None, Asker()), pages.append)
+        nodes[0].ask(
+            ClientRequest(wire.AuditRead(limit=1000), None, ProtocolLimits()), pages.append
+        )
         self._until(lambda: bool(pages), "the audit is not read")
         deeds = Counter((each.action, each.name.encode()) for each in pages[0].records)
         table = nodes[0].router.admission.gate.table

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from cluster.control import steering
-from cluster.control.hosting import Hosting
+from cluster.control import reconfiguration
+from cluster.control.hosting import ReplicaManager
 from cluster.control.upgrade import Upgrade
-from cluster.membership.reconciler import Steward
+from cluster.membership.reconciler import MembershipReconciler
 from cluster.raft import steps
 from cluster.raft.group import RaftGroup
 from cluster.raft.membership import Membership
@@ -20,7 +20,7 @@ from tests.simulation.node import SimData
 def _bold_steering(patch: pytest.MonkeyPatch) -> None:
     """A replica is fit without the last configuration entry, which would have committed it."""
     patch.setattr(
-        steering,
+        reconfiguration,
         "_has_caught_up",
         lambda group, each, mark: each == group.members.own or group.level_of(each.node) >= mark,
     )
@@ -34,7 +34,7 @@ def own_term_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
 
     patch.setattr(RaftGroup, "may_reconfigure", property(may))
     # The repeated configuration would be an entry of its term.
-    patch.setattr(steering, "_needs_every_disk", lambda *_: False)
+    patch.setattr(reconfiguration, "_needs_every_disk", lambda *_: False)
 
 
 def last_change_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
@@ -56,7 +56,7 @@ def voters_change_at_once(patch: pytest.MonkeyPatch) -> None:
             current = current._replace(voters=step.voters, learners=step.learners)
         return step
 
-    patch.setattr(steering, "next_configuration", all_steps)
+    patch.setattr(reconfiguration, "next_configuration", all_steps)
     patch.setattr(Membership, "is_one_step", lambda _self, _voters: True)
 
 
@@ -80,11 +80,11 @@ def the_plan_deletes_replicas(patch: pytest.MonkeyPatch) -> None:
     def has_left(self: Any, number: int, _partition: object) -> bool:
         return self._topology.node_id not in self._topology.document.plan[number].nodes
 
-    patch.setattr(Hosting, "_has_left", has_left)
+    patch.setattr(ReplicaManager, "_has_left", has_left)
 
 
 def nodes_are_removed_at_once(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Steward, "_is_needed", lambda _self, _node: False)
+    patch.setattr(MembershipReconciler, "_is_needed", lambda _self, _node: False)
 
 
 def members_change_before_the_upgrade(patch: pytest.MonkeyPatch) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import partial
 
 from cluster.control import changes
-from cluster.control.document import DRAINING, LEAVING, Document, NodeRecord
+from cluster.control.document import DRAINING, LEAVING, MembershipDocument, NodeRecord
 from cluster.membership.registry import Change
 from tests.simulation.faults import FAULTS, Fault, lose_disk, victim
 from tests.simulation.member_world import MemberWorld
@@ -74,7 +74,7 @@ def _set_zone(world: MemberWorld) -> None:
 def hold_level(world: MemberWorld, *, is_held: bool | None = None) -> None:
     wanted = not world.document.is_held if is_held is None else is_held
 
-    def edit(document: Document) -> Document:
+    def edit(document: MembershipDocument) -> MembershipDocument:
         return document._replace(is_held=wanted)
 
     if all(each.release is not FORMER for each in world.nodes.values()):

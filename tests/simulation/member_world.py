@@ -4,10 +4,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from cluster.control.document import Document, founding_document
+from cluster.control.document import MembershipDocument, founding_document
 from cluster.errors import NodeRemovedError
 from cluster.levels import MEMBERS
-from cluster.membership.registry import Change, Changed
+from cluster.membership.registry import Change, ChangeResult
 from cluster.raft import messages
 from cluster.raft.configuration import FOUNDING, ReplicaId
 from cluster.raft.types import NodeId
@@ -39,7 +39,7 @@ class Order:
     def __init__(self, change: Change, on_refused: Callable[[], None] | None) -> None:
         self.change, self.on_refused = change, on_refused
         self.ask_at, self.tries = 0.0, 0
-        self.outcome: Changed | Refusal | None = None
+        self.outcome: ChangeResult | Refusal | None = None
 
 
 class MemberWorld(World):
@@ -52,9 +52,9 @@ class MemberWorld(World):
         """Machines that are switched off until further notice."""
         self.former: dict[NodeId, Disk] = {}
         """Disks that were replaced although they are intact."""
-        self.unstarted: dict[NodeId, Document] = {}
+        self.unstarted: dict[NodeId, MembershipDocument] = {}
         """Nodes that have joined, each with the document that it was told."""
-        self._documents: dict[int, Document] = {}
+        self._documents: dict[int, MembershipDocument] = {}
         self._speakers: dict[tuple[int, ReplicaId], object] = {}
         """The files with which each replica has first replied."""
         self._deleted: set[tuple[NodeId, int]] = set()
@@ -70,7 +70,7 @@ class MemberWorld(World):
             is_due = self.clock.now >= order.ask_at
             if order.outcome is not None or (is_due and order.tries == _TRIES):
                 self.orders.remove(order)
-                if not isinstance(order.outcome, Changed) and order.on_refused is not None:
+                if not isinstance(order.outcome, ChangeResult) and order.on_refused is not None:
                     order.on_refused()
             elif is_due and running:
                 order.ask_at, order.tries = self.clock.now + _ASK_AGAIN_S, order.tries + 1
@@ -80,8 +80,8 @@ class MemberWorld(World):
                 done = partial(self._answered, order)
                 node.callbacks.append(partial(registry.change, order.change, done))
 
-    def _answered(self, order: Order, outcome: Changed | Refusal) -> None:
-        if isinstance(outcome, Changed):
+    def _answered(self, order: Order, outcome: ChangeResult | Refusal) -> None:
+        if isinstance(outcome, ChangeResult):
             order.outcome = outcome
             self.faults[f"ordered: {order.change.action}"] += outcome.after != outcome.before
         elif outcome.reason is Reason.CONDITION_FAILED:
@@ -235,7 +235,7 @@ class MemberWorld(World):
         if any(each.release is FORMER for each in self.nodes.values()):
             self._check_former_release()
 
-    def _note(self, document: Document) -> None:
+    def _note(self, document: MembershipDocument) -> None:
         known = self._documents.setdefault(document.version, document)
         assert known is document or known == document, f"two documents: {known}, {document}"
         if document.version > self.document.version:

@@ -6,23 +6,23 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
-from cluster.assembly.core import Assembly
+from cluster.assembly.core import NodeAssembly
 from cluster.config.node import Limits, NodeConfig
-from cluster.control.devices import Devices
+from cluster.control.devices import NodeEnvironment
 from cluster.control.topology import CONTROL, Topology
 from cluster.findings.partitions import AWAITS_COPY
 from cluster.gate.grants import KeyTable
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS
-from cluster.membership.mark_gossip import MarkGossip
+from cluster.membership.mark_gossip import SyncPositionGossip
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.partition.partition import Partition
 from cluster.partition.replica import Replica
 from cluster.partition.snapshot_transfer import TransferConfig
-from cluster.partition.turn import Turns
+from cluster.partition.turn import SyncSendLoop
 from cluster.primitives.table import new_machine
 from cluster.raft.group import RaftGroup
 from cluster.raft.types import GroupConfig, NodeId
-from cluster.storage.log_marks import MARKS_FILE, LogMarks
+from cluster.storage.log_marks import MARKS_FILE, SyncPositions
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
@@ -38,10 +38,10 @@ from tests.support.memory_store import MemoryCheckpoints, MemoryStore
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.control.document import Document
-    from cluster.gate.ask import Ask
+    from cluster.control.document import MembershipDocument
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import DoneCallback
-    from cluster.services.relay import Blocked
+    from cluster.services.relay import BlockingRequest
     from cluster.state.store import Store
     from cluster.storage.files import Storage
     from cluster.storage.group_log import GroupLog
@@ -188,9 +188,11 @@ class SimNode:
     """One node. Its disk outlives it, and so do its state stores unless the machine crashes."""
 
     partitions: dict[int, Partition]
-    turns: Turns
+    turns: SyncSendLoop
 
-    def __init__(self, world: "World", node_id: NodeId, joined: "Document | None" = None) -> None:
+    def __init__(
+        self, world: "World", node_id: NodeId, joined: "MembershipDocument | None" = None
+    ) -> None:
         """`joined`: the document that has given a new node its id."""
         self.world = world
         self.setup = world.setup
@@ -220,7 +222,7 @@ class SimNode:
 
     # --- disks ---
 
-    def new_disk(self, *, generation: int, joined: "Document | None" = None) -> None:
+    def new_disk(self, *, generation: int, joined: "MembershipDocument | None" = None) -> None:
         """Creates an empty disk, whose incarnation differs by `generation`. It is a founder's,
         unless the node has `joined` with it."""
         storage = SimStorage(self.world.faults)
@@ -309,16 +311,16 @@ class SimNode:
         for partition in self.partitions.values():
             self.turns.request(partition)
 
-    def _open_marks(self) -> LogMarks:
+    def _open_marks(self) -> SyncPositions:
         storage = self.storage
-        return LogMarks(
+        return SyncPositions(
             (storage.open if MARKS_FILE in storage.list() else storage.create)(MARKS_FILE)
         )
 
-    def _exchange_marks(self, devices: Devices) -> None:
+    def _exchange_marks(self, devices: NodeEnvironment) -> None:
         if self.marks is not None:
             own = self.directory.incarnation, self.rng.getrandbits(62)
-            self.handler.marks = MarkGossip(self.marks, *own, self.topology, devices)
+            self.handler.marks = SyncPositionGossip(self.marks, *own, self.topology, devices)
 
     def _replica(self, number: int) -> Replica:
         machine = new_machine(
@@ -342,7 +344,7 @@ class SimNode:
             level_wait_s=setup.level_wait_s,
             wal=setup.wal,
         )
-        devices = Devices(
+        devices = NodeEnvironment(
             self.clock,
             self.rng,
             self.network,
@@ -365,7 +367,7 @@ class SimNode:
         )
         self._exchange_marks(devices)
         data = SimData(self)
-        self.parts = parts = Assembly(
+        self.parts = parts = NodeAssembly(
             config,
             topology,
             data,
@@ -487,10 +489,10 @@ class SimNode:
     def receive(self, sender: NodeId, *packed: bytes) -> None:
         self.handler.on_messages(sender, unpacked_all(packed))
 
-    def ask(self, ask: "Ask", done: "DoneCallback") -> "Callable[[], None]":
+    def ask(self, ask: "ClientRequest", done: "DoneCallback") -> "Callable[[], None]":
         """Sends a client's request, which the node reads in a later callback. Returns a function
         that disconnects the client, in case the request is blocked then."""
-        waiting: list[Blocked] = []
+        waiting: list[BlockingRequest] = []
 
         def run() -> None:
             call = self.router.run(ask, done)

@@ -8,8 +8,8 @@ from random import Random
 from unittest.mock import patch
 
 from cluster.assembly.core import TICK_S
-from cluster.doors.client_connection import ClientConnection
-from cluster.doors.gateway import Gateway
+from cluster.protocols.client_connection import ClientConnection
+from cluster.protocols.gateway import Gateway
 from cluster.routing import draining
 from flo import FloClient
 from flo._rpc.connection import Connection

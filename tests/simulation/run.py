@@ -13,7 +13,7 @@ from unittest.mock import patch
 from bench.chaos.histories.judge import Verdict, judge
 from bench.chaos.histories.operations import Kind, Outcome
 from cluster.primitives.kv.queries import GET
-from cluster.primitives.redis import stopwatch
+from cluster.primitives.redis.scripts import stopwatch
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
 from flo.wire.routing import partition_of

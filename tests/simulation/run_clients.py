@@ -96,7 +96,7 @@ class Committer(Caller):
             key = b"{%s}%s" % (self.ledger.targets[slot], self.ledger.new_token())
             if rng.random() < 0.5:
                 return self.made(TxnBegin(NAMESPACE, key), slot)
-            expected = (wire.Expected(key, int(rng.random() < 0.15)),)
+            expected = (wire.ExpectedVersion(key, int(rng.random() < 0.15)),)
             changes = (KvPut(NAMESPACE, key, b"made"),)
             posts = tuple(self.new_posts())
             self._next = wire.Commit(NAMESPACE, slot, expected, changes, posts), slot
@@ -134,7 +134,7 @@ class RunWorker(Caller):
         """Unless it is `able`, it lacks the label and the version that some runs ask for."""
         super().__init__(ledger, rng, session)
         self.name = b"w" + ledger.new_token()
-        self.served = tuple(wire.Served(name, int(able)) for name in FUNCTIONS)
+        self.served = tuple(wire.ServedFunction(name, int(able)) for name in FUNCTIONS)
         self.labels = (LABEL,) if able else ()
         self.held: list[_Held] = []
         self._stalled: list[_Held] = []
@@ -228,7 +228,7 @@ class RunWorker(Caller):
             self.ledger.lively += [each.run for each in answer.tasks]
         for held in [each for each in self.held if each.unanswered is call.body]:
             assert held.unanswered is not None
-            if held.unanswered.next != Next.GO_ON or answer != wire.Reported(RunState.HELD):
+            if held.unanswered.next != Next.GO_ON or answer != wire.RunReportResult(RunState.HELD):
                 self.held.remove(held)
             held.unanswered = None
 
@@ -238,7 +238,7 @@ class ActionWorker(RunWorker):
 
     def __init__(self, ledger: Ledger, rng: Random) -> None:
         super().__init__(ledger, rng)
-        self.served = (wire.Served(JOB),)
+        self.served = (wire.ServedFunction(JOB),)
 
     def fence(self, task: wire.Task) -> int:
         return 0

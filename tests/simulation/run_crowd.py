@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from bench.chaos.histories.operations import counter_value
 from bench.chaos.loads.run_audit import audit
-from cluster.gate.ask import Ask, Asker
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.state.store import Table
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import CallContext, KvGet, Value
@@ -162,7 +162,7 @@ class RunCrowd:
         def are_answered() -> bool:
             for _ in range(min(len(unsent), _AT_ONCE)):
                 place, node_id = unsent.pop(), self._rng.choice(self._world.node_ids)
-                ask = Ask(bodies[place], CallContext(), Asker())
+                ask = ClientRequest(bodies[place], CallContext(), ProtocolLimits())
                 self._world.nodes[node_id].ask(ask, partial(heard, place))
             return len(answers) == len(bodies)
 

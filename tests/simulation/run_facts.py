@@ -78,7 +78,7 @@ class Story:
             call
             for call, body in self.of(wire.RunOrder)
             if body.order == order
-            and (not isinstance(call.said, wire.Ordered) or call.said.changed)
+            and (not isinstance(call.said, wire.RunOrderResult) or call.said.changed)
         ]
 
 

@@ -100,7 +100,7 @@ def _answered(story: Story, taken: Taken) -> Iterator[tuple[RunCall, bool]]:
     """Those that were sent after the take and answered, and whether the task was over."""
     for call, place in _calls_of(story, taken):
         if call.said is not None and call.start > taken.end:
-            if isinstance(call.said, wire.Touched):
+            if isinstance(call.said, wire.RunTouchResult):
                 yield call, call.said.reasons[place] != 0
             else:
                 is_stale = call.is_refused(Reason.STALE_REPORT) or call.is_refused(Reason.NOT_FOUND)

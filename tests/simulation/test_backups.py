@@ -7,10 +7,10 @@ import pytest
 
 from bench.chaos.histories.explain import Violation
 from cluster.control.topology import CONTROL
-from cluster.gate.ask import Ask, Asker
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from flo._util.api_keys import digest_of
 from flo.wire.messages.access import READ, KeyCreate, KeysChanged
-from flo.wire.messages.backup import CutMade, CutMake
+from flo.wire.messages.backup import RestorePointCreate, RestorePointCreated
 from flo.wire.messages.core import CallContext
 from flo.wire.status import Reason
 from tests.simulation import backup_ablations as ablations
@@ -115,24 +115,26 @@ def test_a_node_that_has_missed_the_first_key_makes_no_cut_without_it():
 
     def ask(node, body):
         answers = []
-        world.nodes[node].ask(Ask(body, CallContext(deadline_ms=10_000), Asker()), answers.append)
+        world.nodes[node].ask(
+            ClientRequest(body, CallContext(deadline_ms=10_000), ProtocolLimits()), answers.append
+        )
         simulation._until(lambda: bool(answers), "no answer")
         return answers[0]
 
     for pair in world.pairs:
         world.connect(*pair)
     simulation._until(lambda: world.nodes[1].group.is_ready, "no leader")
-    before = ask(5, CutMake())
+    before = ask(5, RestorePointCreate())
     assert [each.partition for each in before.marks] == [0]
 
     # Without space it cannot create its replica of the control partition.
     world.nodes[5].storage.space_bytes = 0
     assert isinstance(ask(1, KeyCreate(b"k", digest_of(b"k"), READ)), KeysChanged)
     assert CONTROL not in world.nodes[5].partitions
-    assert ask(5, CutMake()).reason is Reason.SHARD_BUSY
+    assert ask(5, RestorePointCreate()).reason is Reason.SHARD_BUSY
 
     world.nodes[5].storage.heal()
     simulation._until(lambda: CONTROL in world.nodes[5].partitions, "no control partition")
-    after = ask(5, CutMake())
-    assert isinstance(after, CutMade)
+    after = ask(5, RestorePointCreate())
+    assert isinstance(after, RestorePointCreated)
     assert [each.partition for each in after.marks] == [0, CONTROL]

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from cluster.comparison import coordinator, participant, service
-from cluster.comparison.tally import Tally
+from cluster.comparison.tally import DigestTally
 from flo.wire.messages.comparison import DAMAGED, DIFFERS
 from tests.simulation.plan import plan_of
 from tests.simulation.shrink import run_of
@@ -16,7 +16,7 @@ KINDS = ["has_redis", "has_runs", "has_backups", "has_members"]
 @pytest.fixture
 def ranges(monkeypatch):
     """Counts the compared ranges by their outcome."""
-    counted, count = Counter(), Tally.count
+    counted, count = Counter(), DigestTally.count
 
     def counting(tally, digests):
         digest = count(tally, digests)
@@ -24,7 +24,7 @@ def ranges(monkeypatch):
         counted["wrong"] += len(tally.having(DIFFERS, DAMAGED))
         return digest
 
-    monkeypatch.setattr(Tally, "count", counting)
+    monkeypatch.setattr(DigestTally, "count", counting)
     monkeypatch.setattr(coordinator, "RANGE_BYTES", 20_000)
     monkeypatch.setattr(coordinator, "_IDLE_FACTOR", 0)
     for name in ("FIRST_S", "_LOOK_EVERY_S"):

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from cluster.control.topology import CONTROL
-from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
-from cluster.services.access import Access
+from cluster.gate.request import ClientRequest, ProtocolLimits
+from cluster.services.access import ApiKeySync
 from flo._util.api_keys import digest_of
 from flo.wire.messages.access import WRITE, KeyCreate, KeyRemove, KeysChanged
 from flo.wire.messages.core import CallContext, KvPut
@@ -51,7 +51,7 @@ def test_fresh_or_named_seed(size, fresh_or_named_seed):
 
 
 def nobody_is_waited_for(patch):
-    patch.setattr(Access, "unconfirmed", lambda _self, _version: ([], False))
+    patch.setattr(ApiKeySync, "unconfirmed", lambda _self, _version: ([], False))
 
 
 def keys_are_not_stored(patch):
@@ -59,7 +59,7 @@ def keys_are_not_stored(patch):
 
 
 def missed_changes_are_not_noticed(patch):
-    patch.setattr(Access, "_heard_version", lambda _self, _version, is_first: None)
+    patch.setattr(ApiKeySync, "_heard_version", lambda _self, _version, is_first: None)
 
 
 @pytest.mark.long
@@ -85,7 +85,9 @@ def test_a_removal_waits_until_a_node_that_only_others_reach_has_stopped_serving
 
     def change(body):
         answers.clear()
-        leader.ask(Ask(body, CallContext(deadline_ms=10_000), Asker()), answers.append)
+        leader.ask(
+            ClientRequest(body, CallContext(deadline_ms=10_000), ProtocolLimits()), answers.append
+        )
         simulation._until(lambda: bool(answers), "no answer")
         return answers[0]
 

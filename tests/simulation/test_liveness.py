@@ -3,10 +3,10 @@
 import pytest
 
 from cluster.control.document import Placement
-from cluster.gate.ask import Ask, Asker
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.levels import NEWEST
 from cluster.membership.registry import Change
-from flo.wire.messages.backup import CutMade, CutMake
+from flo.wire.messages.backup import RestorePointCreate, RestorePointCreated
 from tests.simulation.lasting import Conditions, Lasting
 
 CELLS = [
@@ -145,9 +145,12 @@ def test_a_backup_gets_its_cut(conditions):
     cluster = settled(conditions)
     cluster.run(5)
     node, answers = cluster.nodes[1], []
-    node.ask(Ask(CutMake(with_digests=False), None, Asker()), answers.append)
+    node.ask(
+        ClientRequest(RestorePointCreate(with_digests=False), None, ProtocolLimits()),
+        answers.append,
+    )
     assert cluster.run_until(lambda: answers, 10)
-    assert isinstance(answers[0], CutMade), answers
+    assert isinstance(answers[0], RestorePointCreated), answers
 
 
 def test_a_replica_moves_under_load():

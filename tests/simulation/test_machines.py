@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from cluster.control import steering
+from cluster.control import reconfiguration
 from tests.simulation.machine_run import MachineRun
 from tests.support.builds import interpreted_only
 
@@ -39,7 +39,9 @@ def test_fresh_or_named_seed(fresh_or_named_seed):
 
 @interpreted_only("it replaces a function of the server")
 def test_steps_that_ignore_machines_are_noticed(monkeypatch):
-    goal = steering._goal
-    monkeypatch.setattr(steering, "_goal", lambda group, placement, _: goal(group, placement, ()))
+    goal = reconfiguration._goal
+    monkeypatch.setattr(
+        reconfiguration, "_goal", lambda group, placement, _: goal(group, placement, ())
+    )
     with pytest.raises(AssertionError, match=r"machines have|two votes"):
         list(map(faults_of, SEEDS))

@@ -4,8 +4,9 @@ from collections import Counter
 
 import pytest
 
-from cluster.partition.rounds import Rounds
-from cluster.primitives.redis import operations, rounds
+from cluster.partition.script_rounds import ScriptRounds
+from cluster.primitives.redis import operations
+from cluster.primitives.redis.scripts import rounds
 from cluster.primitives.table import RULES
 from cluster.storage.records import JOIN_KIND
 from tests.simulation import ablations
@@ -96,7 +97,7 @@ def watched_keys_are_ignored(patch: pytest.MonkeyPatch) -> None:
 
 
 def rounds_do_not_wait_for_the_log(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Rounds, "may_begin", True)
+    patch.setattr(ScriptRounds, "may_begin", True)
 
 
 def effects_ignore_their_place(patch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from cluster.control import steering
+from cluster.control import reconfiguration
 from cluster.raft.steps import next_configuration
 from tests.simulation.member_faults import join, set_replication
 from tests.simulation.member_run import MemberRun
@@ -62,6 +62,6 @@ class LossBeforeTheStep(MemberRun):
 def test_no_step_relies_on_a_disk_that_was_lost_before_it(voters, seed, monkeypatch):
     """The run checks that the plan is reached, and that no acknowledged write is lost."""
     simulation = LossBeforeTheStep(seed, voters)
-    monkeypatch.setattr(steering, "next_configuration", simulation.choose)
+    monkeypatch.setattr(reconfiguration, "next_configuration", simulation.choose)
     simulation.execute()
     assert simulation.has_lost

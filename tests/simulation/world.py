@@ -7,11 +7,11 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.control.admission import own_identity
-from cluster.control.founding import FoundingConfig
+from cluster.control.bootstrap_config import BootstrapConfig
 from cluster.control.hosting import DELETED
 from cluster.findings.partitions import AWAITS_COPY
 from cluster.peers.frames import FrameDecoder, FrameError, encode_frame
-from cluster.peers.identity import Identity, RefusalCode, Refused
+from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
 from cluster.raft.types import NodeId
 from cluster.storage.wal_errors import WalDamaged, WalFailed
 from cluster.upkeep.compaction import INSTALLING, REBUILDING
@@ -58,7 +58,7 @@ class World:
         self.clock = SimClock()
         self.node_ids = tuple(range(1, nodes + 1))
         placed = replicas or (self.node_ids,)
-        self.founding = FoundingConfig(
+        self.founding = BootstrapConfig(
             cluster_id="0" * 32,
             cluster_name="simulated",
             zones=dict.fromkeys(self.node_ids, ""),
@@ -128,7 +128,7 @@ class World:
                 me.handler.on_refused(other, refused)
         return verdicts == [None, None]
 
-    def _verdict(self, me: SimNode, other: Identity) -> Refused | None:
+    def _verdict(self, me: SimNode, other: Identity) -> PeerRefusal | None:
         refused = me.handler.verify(other)
         if refused is None:
             return None

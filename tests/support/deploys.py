@@ -4,7 +4,7 @@ import asyncio
 
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.host import Host
-from flo.wire.messages.run import RunTake, Served
+from flo.wire.messages.run import RunTake, ServedFunction
 from flo.wire.run_terms import TAKE_MAX
 
 
@@ -12,7 +12,7 @@ async def take(client, name):
     """The tasks of all ready runs of a function."""
     gateway, encoded = client.runs._gateway, name.encode()
     slot = gateway.home(encoded)
-    body = RunTake(gateway.namespace, slot, (Served(encoded),), b"test", TAKE_MAX)
+    body = RunTake(gateway.namespace, slot, (ServedFunction(encoded),), b"test", TAKE_MAX)
     return (await gateway.write(body, slot)).tasks
 
 

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from functools import partial
 
-from bench.chaos.loads.stranded import Flow, through_group, through_queue
+from bench.chaos.loads.stranded import MessageFlow, through_group, through_queue
 from flo import App, Context
 
 
@@ -47,7 +47,7 @@ WORKERS = {
 @asynccontextmanager
 async def flowing(kinds, pause_s):
     """Runs each function of `kinds` with a flow of its name, and yields the flows."""
-    flows = [Flow(name, pause_s) for name in kinds]
+    flows = [MessageFlow(name, pause_s) for name in kinds]
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(kinds[flow.name](flow)) for flow in flows]
         for flow in flows:

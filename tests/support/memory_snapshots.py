@@ -114,7 +114,7 @@ class MemorySource:
 
 
 class MemoryIncoming:
-    """See `cluster.storage.snapshots.Incoming`."""
+    """See `cluster.storage.snapshots.IncomingSnapshot`."""
 
     def __init__(self, snapshots: MemorySnapshots, info: SnapshotInfo) -> None:
         self.info = info

@@ -210,7 +210,7 @@ HALF_REPLACED = {
     "state copied in part": _content_copied_in_part,
     "state copied, not yet believed": _content_copied,
 }
-"""What `Trust.prepare` does one after the other."""
+"""What `IntegrityMarkers.prepare` does one after the other."""
 
 
 def recovered(path: Path, boot_id: str | None) -> tuple[int, str]:

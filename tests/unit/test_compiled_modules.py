@@ -57,7 +57,11 @@ def test_a_build_has_compiled_the_chosen_modules_or_none(modules, compiled):
 
 
 def test_the_choice_has_the_path_of_a_request_and_not_what_is_rare(compiled):
-    assert {"cluster.doors.flo_door", "cluster.raft.group", "cluster.services.router"} <= compiled
+    assert {
+        "cluster.protocols.flo_handler",
+        "cluster.raft.group",
+        "cluster.services.router",
+    } <= compiled
     rare = {"cluster.services.key_calls", "cluster.primitives.transfer.export"}
     assert not compiled & {*rare, "cluster.raft.library"}
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster.control.bootstrap_config import BootstrapParameters, FoundingMismatch, found_cluster
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
-from cluster.control.founding import FoundingMismatch, FoundingParameters, found_cluster
 from cluster.control.placement import PlacementError
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.util.addresses import AddressError, Member, parse_address, parse_members
@@ -18,8 +18,8 @@ THREE = parse_members("1=a:1@east,2=b:1@west,10=c:1")
 OTHER_INCARNATION = "ab" * 16
 
 
-def parameters(members: tuple[Member, ...] = THREE) -> FoundingParameters:
-    return FoundingParameters(members)
+def parameters(members: tuple[Member, ...] = THREE) -> BootstrapParameters:
+    return BootstrapParameters(members)
 
 
 def opened(path: Path, node_id: int = 1) -> DataDirectory:
@@ -113,10 +113,10 @@ def test_whatever_is_founded_differently_has_another_cluster_id() -> None:
         parameters(),
         parameters(members("1=a:1@east,2=b:1@west")),
         parameters(members("1=a:1@east,2=b:1@east,10=c:1")),
-        FoundingParameters(THREE, replication=1),
-        FoundingParameters(THREE, partition_count=9),
-        FoundingParameters(THREE, cluster_name="other"),
-        FoundingParameters(THREE, secret_fingerprint="0f"),
+        BootstrapParameters(THREE, replication=1),
+        BootstrapParameters(THREE, partition_count=9),
+        BootstrapParameters(THREE, cluster_name="other"),
+        BootstrapParameters(THREE, secret_fingerprint="0f"),
     ]
     assert len({found_cluster(variant).cluster_id for variant in variants}) == len(variants)
 
@@ -145,16 +145,19 @@ def test_two_directories_have_two_incarnations(tmp_path: Path) -> None:
     ("given", "complaint"),
     [
         (
-            FoundingParameters(parse_members("1=a:1@east,2=b:1@west")),
+            BootstrapParameters(parse_members("1=a:1@east,2=b:1@west")),
             "node ids differs: .* bootstrapped with 1, 2, 10, this start gives 1, 2",
         ),
-        (FoundingParameters(THREE, replication=2), "replication differs: .* 3, this start gives 2"),
-        (FoundingParameters(THREE, partition_count=9), "partition count differs: .* 8, .* 9"),
-        (FoundingParameters(THREE, cluster_name="x"), "cluster name differs: .* flo, .* x"),
+        (
+            BootstrapParameters(THREE, replication=2),
+            "replication differs: .* 3, this start gives 2",
+        ),
+        (BootstrapParameters(THREE, partition_count=9), "partition count differs: .* 8, .* 9"),
+        (BootstrapParameters(THREE, cluster_name="x"), "cluster name differs: .* flo, .* x"),
     ],
 )
 def test_a_start_with_other_parameters_is_refused(
-    tmp_path: Path, given: FoundingParameters, complaint: str
+    tmp_path: Path, given: BootstrapParameters, complaint: str
 ) -> None:
     opened(tmp_path).close()
     before = (tmp_path / "founding.json").read_bytes()
@@ -167,7 +170,7 @@ def test_a_start_with_other_parameters_is_refused(
 def test_a_start_may_have_other_addresses_and_zones_and_another_secret(tmp_path: Path) -> None:
     first = opened(tmp_path)
     first.close()
-    moved = FoundingParameters(
+    moved = BootstrapParameters(
         parse_members("1=x:7@east,2=y:7@north,10=z:7"), secret_fingerprint="0f"
     )
     again = DataDirectory(tmp_path, 1, moved)
@@ -176,7 +179,7 @@ def test_a_start_may_have_other_addresses_and_zones_and_another_secret(tmp_path:
 
 
 def test_values_not_given_are_those_stored(tmp_path: Path) -> None:
-    given = FoundingParameters(THREE, replication=2, partition_count=5)
+    given = BootstrapParameters(THREE, replication=2, partition_count=5)
     DataDirectory(tmp_path, 1, given).close()
     again = opened(tmp_path)
     assert (again.founding.replication, again.founding.partition_count) == (2, 5)
@@ -197,7 +200,7 @@ def test_a_node_outside_the_member_list_is_refused(tmp_path: Path) -> None:
 
 def test_impossible_parameters_create_nothing(tmp_path: Path) -> None:
     with pytest.raises(PlacementError):
-        DataDirectory(tmp_path, 1, FoundingParameters(THREE, replication=4))
+        DataDirectory(tmp_path, 1, BootstrapParameters(THREE, replication=4))
     assert not (tmp_path / "founding.json").exists()
     opened(tmp_path).close()
 
@@ -334,7 +337,7 @@ def test_files_are_synced_before_and_directories_after_the_rename(tmp_path: Path
 def test_a_node_votes_once_enough_replicas_have_accepted_it(
     tmp_path: Path, replicas: tuple[int, ...], needed: int
 ) -> None:
-    five = FoundingParameters(parse_members("1=a:1,2=a:2,3=a:3,4=a:4,5=a:5"))
+    five = BootstrapParameters(parse_members("1=a:1,2=a:2,3=a:3,4=a:4,5=a:5"))
     directory = DataDirectory(tmp_path, 1, five)
     for node_id in replicas[1 : needed + 1]:
         directory.remember_peer(node_id, OTHER_INCARNATION)

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from cluster import levels
+from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.data_directory import DataDirectory, read_founding
-from cluster.control.founding import FoundingParameters
 from cluster.control.topology import CONTROL
 from cluster.control.upgrade import Upgrade
 from cluster.levels import FIRST, LEVELS, NEWEST, Level, decode_level, encode_level
@@ -127,7 +127,7 @@ def test_a_state_of_a_later_level_is_not_loaded():
 @pytest.fixture
 def founded():
     """Parameters of a node alone."""
-    return FoundingParameters(members=parse_members("1=a:1"))
+    return BootstrapParameters(members=parse_members("1=a:1"))
 
 
 def written_format(path):

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from cluster.control.admission import admit, own_identity
+from cluster.control.bootstrap_config import found_cluster
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
 from cluster.control.directory_files import NewDirectory, Owner, is_founded, write_founding
 from cluster.control.document import founding_document
-from cluster.control.founding import found_cluster
-from cluster.control.joining import Welcome
+from cluster.control.joining import JoinResponse
 from cluster.control.key_file import load_keys
 from cluster.gate.grants import KeyTable
 from cluster.levels import ACCESS, MEMBERS
@@ -76,9 +76,9 @@ def test_a_directory_that_has_joined_never_passes_for_a_founder(
         opened(tmp_path, 2)
 
 
-def welcome(node_id: int) -> Welcome:
+def welcome(node_id: int) -> JoinResponse:
     founding = found_cluster(THREE)
-    return Welcome(node_id, founding, founding_document(founding), KeyTable(is_closed=True))
+    return JoinResponse(node_id, founding, founding_document(founding), KeyTable(is_closed=True))
 
 
 def test_a_join_that_is_cut_off_at_any_sync_keeps_its_incarnation(tmp_path: Path) -> None:

@@ -102,7 +102,7 @@ class Search:
     def run(self) -> bool:
         """Whether there is an order."""
         todo = [(Configuration(0, 0, 0, ABSENT), self._first_write)]
-        seen = _Seen()
+        seen = _VisitedStates()
         while todo:
             configuration, next_write = todo.pop()
             if configuration.first == len(self.answered):
@@ -206,7 +206,7 @@ class Search:
             self.furthest.append(configuration)
 
 
-class _Seen:
+class _VisitedStates:
     """What was tried, so that what can do no more than that is left out."""
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from operator import itemgetter
 
-from bench.chaos.result import Check, Phase, Round, Status, Wait
+from bench.chaos.result import Check, Phase, Round, Status, WriteWait
 
 CLAIM = "While a majority is connected, every partition commits within the bound."
 RULE = "1 s + 6 round trips + 4 syncs after a kill, and 2 syncs more while leaders may hand over"
@@ -55,14 +55,14 @@ def measured(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Pha
     )
 
 
-def _waits(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Iterator[Wait]:
+def _waits(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Iterator[WriteWait]:
     ends: defaultdict[tuple[int, int], float] = defaultdict(lambda: phase.ended_s)
     within = (each for each in writes if phase.began_s <= each.began_s < phase.ended_s)
     for each in sorted(within, key=lambda one: -one.began_s):
         target = each.node, each.partition
         end = ends[target] = min(ends[target], each.acknowledged_s)
         seconds, allowance_s = round(end - each.began_s, 3), covered_s(lost, each.began_s, end)
-        yield Wait(*target, each.began_s, seconds, round(allowance_s, 3), end < phase.ended_s)
+        yield WriteWait(*target, each.began_s, seconds, round(allowance_s, 3), end < phase.ended_s)
 
 
 def is_late(phase: Phase) -> bool:
@@ -111,7 +111,7 @@ def conditions(phase: Phase) -> str:
     return ", ".join(each for each in parts if each)
 
 
-def _explained(phase: Phase, wait: Wait) -> str:
+def _explained(phase: Phase, wait: WriteWait) -> str:
     return (
         f"With {conditions(phase)}: from {wait.began_s:.1f} s on, node {wait.node} acknowledged no"
         f" write of partition {wait.partition} for {'' if wait.has_ended else 'at least '}"

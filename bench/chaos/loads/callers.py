@@ -7,10 +7,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
+from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.histories.deliveries import NEVER_ANSWERED
 from bench.chaos.histories.operations import Outcome
 from bench.chaos.meter import Meter
-from bench.chaos.subject import Subject
 from bench.chaos.waiting import EXPECTED, PATIENCE_S
 from flo import FloClient
 
@@ -22,7 +22,7 @@ _AGAIN_S = 0.05
 _T = TypeVar("_T")
 
 
-class Ended(NamedTuple, Generic[_T]):
+class CallOutcome(NamedTuple, Generic[_T]):
     """What became of a call."""
 
     start: float
@@ -45,7 +45,7 @@ class Caller(NamedTuple):
     load: str = ""
     """The name under which the meter counts its calls."""
 
-    async def ended(self, call: Awaitable[_T], *, waits: bool = False) -> Ended[_T]:
+    async def ended(self, call: Awaitable[_T], *, waits: bool = False) -> CallOutcome[_T]:
         """Waits for a call, and tells the meter; that of a call which `waits` is no latency.
 
         One that may still take effect later never ends. Raises what no fault explains.
@@ -57,10 +57,10 @@ class Caller(NamedTuple):
             self.note(start, is_ok=False)
             start = self.earliest(start)
             if error.outcome == "unknown":
-                return Ended(start, NEVER_ANSWERED, Outcome.UNKNOWN, None)
-            return Ended(start, time.monotonic(), Outcome.FAILED, None)
+                return CallOutcome(start, NEVER_ANSWERED, Outcome.UNKNOWN, None)
+            return CallOutcome(start, time.monotonic(), Outcome.FAILED, None)
         self.note(None if waits else start)
-        return Ended(self.earliest(start), time.monotonic(), Outcome.OK, answer)
+        return CallOutcome(self.earliest(start), time.monotonic(), Outcome.OK, answer)
 
     async def insist(self, call: Callable[[FloClient], Awaitable[_T]]) -> _T:
         """Repeats a call until it is answered. Raises its last error after a minute."""
@@ -74,7 +74,7 @@ class Caller(NamedTuple):
 
 @asynccontextmanager
 async def open_callers(
-    subject: Subject, meter: Meter | None = None, load: str = ""
+    subject: ClusterUnderTest, meter: Meter | None = None, load: str = ""
 ) -> AsyncGenerator[list[Caller]]:
     """A patient one, a hasty one, and one for each entrance, which reaches that one alone."""
     reach = subject.reach
@@ -89,7 +89,7 @@ async def open_callers(
         yield callers
 
 
-def _earliest(subject: Subject, node: int, start: float) -> float:
+def _earliest(subject: ClusterUnderTest, node: int, start: float) -> float:
     """The entrance of a node that was removed leads to another."""
     return subject.earliest(node, start) if node in subject.nodes else start
 

@@ -8,12 +8,12 @@ from functools import partial
 from random import Random
 
 from bench.chaos.histories.deploys import judge_deploys
-from bench.chaos.load import Scene
+from bench.chaos.load import LoadContext
 from bench.chaos.loads import deploy_app
 from bench.chaos.loads.deploy_app import FIRST, order
-from bench.chaos.loads.run_calls import Calls, Stories
-from bench.chaos.loads.run_remains import ENDS
+from bench.chaos.loads.run_calls import RetryingCaller, ScenarioRunner
 from bench.chaos.loads.run_workers import Workers
+from bench.chaos.loads.stored_runs import ENDS
 from bench.chaos.waiting import eventually
 from flo import ConflictError, FloClient, RunFailedError, RunInfo
 
@@ -26,11 +26,11 @@ _LOOK_S = 0.1
 class Deploys:
     """The `Fleet` of a run. `calls` has its callers before `work` begins."""
 
-    def __init__(self, scene: Scene, calls: Calls, rng: Random) -> None:
+    def __init__(self, scene: LoadContext, calls: RetryingCaller, rng: Random) -> None:
         self._scene, self._calls, self._rng = scene, calls, rng
         places = [("worker", FIRST)] * _PLACES
         self._workers = Workers(scene, "deploys", rng, [deploy_app.__name__], places)
-        self._stories = Stories(rng)
+        self._stories = ScenarioRunner(rng)
         self._ends: dict[str, list[str] | str | None] = {}
         self._is_working = asyncio.Event()
         self._may_start = asyncio.Event()

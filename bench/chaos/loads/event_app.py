@@ -6,9 +6,9 @@ Each run posts a line to the ledger through its outbox, so a line is there once 
 import sys
 from itertools import count
 
+from bench.chaos.client_access import ClientAccess
 from bench.chaos.histories.events import BEGIN, END, LANE_PLACES
 from bench.chaos.loads.run_worker import main, sturdy, tell_busy
-from bench.chaos.reach import Reach
 from flo import App, Context
 from flo.wire.routing import partition_of
 
@@ -45,7 +45,7 @@ async def enter(ctx: Context, line: dict[str, str]) -> str:
     return f"{line['book']} {line['entry']}"
 
 
-class Shop:
+class ShopApps:
     """The apps for one cluster: the name of a function decides its partition."""
 
     def __init__(self, namespace: str, partitions: int, interval_s: int) -> None:
@@ -122,4 +122,4 @@ start: {_enter("@workflow/beat", "$.flo.run_id")}
 
 
 if __name__ == "__main__":
-    main(*Shop(Reach.inherited().namespace, *map(int, sys.argv[1:])).apps)
+    main(*ShopApps(ClientAccess.inherited().namespace, *map(int, sys.argv[1:])).apps)

@@ -8,7 +8,7 @@ from flo.functions._store.schedules import run_of_slot
 from flo.wire.messages.run_ids import parse_id
 
 
-class Slots(Gateway):
+class ScheduleSlots(Gateway):
     """Derives ids as the engine does, without a cluster."""
 
     def __init__(self, namespace: str, partitions: int, interval_ms: int) -> None:

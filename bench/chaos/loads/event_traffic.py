@@ -14,8 +14,8 @@ from bench.chaos.histories.events import END, LANE_PLACES, Line, lane_of
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.operations import Outcome
 from bench.chaos.loads.callers import Caller
-from bench.chaos.loads.event_app import ARRIVALS, LEDGER, Shop
-from bench.chaos.loads.run_calls import Call, Calls, Tail
+from bench.chaos.loads.event_app import ARRIVALS, LEDGER, ShopApps
+from bench.chaos.loads.run_calls import Call, RetryingCaller, StreamTail
 from flo import BadRequestError, ConflictError, FloClient, RunFailedError
 from flo.functions.app import Function
 from flo.functions.run_types import Emitted, RunInfo
@@ -31,7 +31,7 @@ class Ledger:
     """The lines that runs have posted, as far as they were read."""
 
     def __init__(self) -> None:
-        self._tail = Tail(LEDGER)
+        self._tail = StreamTail(LEDGER)
         self.lines: list[Line] = []
         self.books: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.written_at: dict[str, float] = {}
@@ -64,7 +64,7 @@ class Ledger:
 class Customers:
     """The five kinds of stories, and what their clients were told."""
 
-    def __init__(self, shop: Shop, calls: Calls, rng: Random) -> None:
+    def __init__(self, shop: ShopApps, calls: RetryingCaller, rng: Random) -> None:
         self._shop = shop
         self._calls = calls
         self._rng = rng

@@ -16,15 +16,15 @@ from bench.chaos.histories.events import (
     judge_stored,
 )
 from bench.chaos.histories.operations import Outcome
-from bench.chaos.load import Load, Scene
+from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads import event_app
 from bench.chaos.loads.callers import open_callers
-from bench.chaos.loads.event_app import ARRIVALS, LEDGER, Shop
-from bench.chaos.loads.event_slots import Slots
+from bench.chaos.loads.event_app import ARRIVALS, LEDGER, ShopApps
+from bench.chaos.loads.event_slots import ScheduleSlots
 from bench.chaos.loads.event_traffic import Customers
-from bench.chaos.loads.run_calls import OVERDUE_S, Calls, Stories, Tail
-from bench.chaos.loads.run_remains import check_unused, read_copies, unfinished, wait_for_posts
+from bench.chaos.loads.run_calls import OVERDUE_S, RetryingCaller, ScenarioRunner, StreamTail
 from bench.chaos.loads.run_workers import Workers
+from bench.chaos.loads.stored_runs import check_unused, read_copies, unfinished, wait_for_posts
 from bench.chaos.result import Check
 from bench.chaos.rounds import TooLittle
 from bench.chaos.waiting import eventually
@@ -49,16 +49,16 @@ class Events(Load):
     name = "events"
     workers_fail = True
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         sizes = scene.cluster.partitions, max(1, round(1 / scene.pace))
-        self._shop = Shop(scene.cluster.reach.namespace, *sizes)
-        self._calls = Calls(self.rng)
-        self._stories = Stories(self.rng)
+        self._shop = ShopApps(scene.cluster.reach.namespace, *sizes)
+        self._calls = RetryingCaller(self.rng)
+        self._stories = ScenarioRunner(self.rng)
         self._customers = Customers(self._shop, self._calls, self.rng)
         self._ledger = self._customers.ledger
         self._workers = Workers(scene, self.name, self.rng, [event_app.__name__, *map(str, sizes)])
-        self._tails = Tail(_EVENTS), Tail(ARRIVALS)
+        self._tails = StreamTail(_EVENTS), StreamTail(ARRIVALS)
         self._stored: defaultdict[str, list[str]] = defaultdict(list)
         """The keys of the events by name, and those of the records."""
         self._began = time.monotonic()
@@ -255,7 +255,7 @@ class Events(Load):
         else:
             doubt_ms = shop.interval_ms if cluster.is_local else _DOUBT_MS
             from_ms, to_ms = from_ms - doubt_ms, now_ms + doubt_ms
-        slots = Slots(cluster.reach.namespace, cluster.partitions, shop.interval_ms)
+        slots = ScheduleSlots(cluster.reach.namespace, cluster.partitions, shop.interval_ms)
         ran: list[int] = []
         for function in shop.scheduled:
             runs = self._ledger.books[function]

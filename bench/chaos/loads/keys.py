@@ -5,7 +5,7 @@ from functools import cache
 
 from bench.chaos.histories.judge import Verdict, judge
 from bench.chaos.histories.operations import Kind, Outcome, Recorder, load
-from bench.chaos.load import Load, Scene
+from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.callers import open_callers
 from bench.chaos.loads.key_traffic import Traffic
 from bench.chaos.result import Check
@@ -22,7 +22,7 @@ class Keys(Load):
 
     name = "keys"
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         self._traffic = Traffic(self.rng, scene.pace)
         self._history = scene.cluster.directory / HISTORY_FILE

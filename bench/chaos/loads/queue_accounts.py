@@ -17,7 +17,7 @@ from bench.chaos.histories.deliveries import (
     Taken,
 )
 from bench.chaos.histories.operations import Outcome
-from bench.chaos.loads.callers import Caller, Ended
+from bench.chaos.loads.callers import Caller, CallOutcome
 from bench.chaos.waiting import eventually
 from flo import (
     DequeueOptions,
@@ -105,7 +105,7 @@ class Account:
         """Of the kinds that everything depends on, the number of the rarest."""
         return min(self.counts[kind] for kind in KINDS)
 
-    def count(self, kind: str, call: Ended[_T]) -> None:
+    def count(self, kind: str, call: CallOutcome[_T]) -> None:
         found = {Outcome.OK: kind, Outcome.FAILED: "refused", Outcome.UNKNOWN: "unknown"}
         self.counts[found[call.outcome]] += 1
 

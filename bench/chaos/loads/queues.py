@@ -6,13 +6,13 @@ from itertools import count
 
 from bench.chaos.histories.deliveries import Evidence
 from bench.chaos.histories.timing import Timing
-from bench.chaos.load import Load, Scene
+from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.callers import open_callers
 from bench.chaos.loads.queue_accounts import KINDS, Queue, Stream, Target
 from bench.chaos.loads.queue_load import Traffic
 from bench.chaos.loads.queue_verdict import Log, collect, judge_traffic, reading, store, timing_of
 from bench.chaos.loads.restart_flows import RestartFlows
-from bench.chaos.loads.worked import Worked, working
+from bench.chaos.loads.worker_load import WorkerLoad, working
 from bench.chaos.result import Check
 from bench.chaos.rounds import TooLittle
 from flo.wire.routing import partition_of, stream_home
@@ -30,13 +30,13 @@ class Queues(Load):
 
     name = "queues"
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         targets = targets_in(scene.cluster.reach.namespace, scene.cluster.partitions)
         self.traffic = Traffic(targets, self.rng)
         self.evidence: dict[str, Evidence] = {}
         """By target, once it is judged."""
-        self._worked = (Worked("worked-queue", self.rng), Worked("worked-stream", self.rng))
+        self._worked = (WorkerLoad("worked-queue", self.rng), WorkerLoad("worked-stream", self.rng))
         self._flows = RestartFlows(scene.rounds)
         self._logs: list[Log] | None = None
         scene.rounds.before_fault.append(self.traffic.rush)

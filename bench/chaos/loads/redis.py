@@ -14,7 +14,7 @@ from bench.chaos.histories.operations import Outcome
 from bench.chaos.histories.redis_keys import KEYS, Call, Tokens, check_keys
 from bench.chaos.histories.redis_pops import Pop, check_pops
 from bench.chaos.histories.rows import row_of
-from bench.chaos.load import Load, Scene
+from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.redis_link import Command, RedisLink, Reply
 from bench.chaos.loads.tags import tags_of
@@ -56,7 +56,7 @@ _READS = {
 
 
 @dataclass
-class Generation:
+class KeyGeneration:
     """One key of each type in one partition, and all calls on them. Short histories judge fast."""
 
     name: str
@@ -96,7 +96,7 @@ class Generation:
         return (name, self.key(kind), *arguments)
 
 
-_Step = Callable[[RedisLink, Generation], Awaitable[None]]
+_Step = Callable[[RedisLink, KeyGeneration], Awaitable[None]]
 
 
 class Redis(Load):
@@ -104,12 +104,12 @@ class Redis(Load):
 
     name = "redis"
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         self._tags = tags_of(scene.cluster, self.name)
-        self._all: list[Generation] = []
+        self._all: list[KeyGeneration] = []
         self._present = [self._generation(tag) for tag in self._tags]
-        self._former: deque[Generation] = deque()
+        self._former: deque[KeyGeneration] = deque()
         self._tokens = count(1)
         self._acknowledged = 0
         self._pacer = Pacer(self.rng)
@@ -196,8 +196,8 @@ class Redis(Load):
             Check(self.name, "Lists gave out each element once, and in order.", lists),
         ]
 
-    def _generation(self, tag: str) -> Generation:
-        self._all.append(Generation(f"{tag}{len(self._all)}"))
+    def _generation(self, tag: str) -> KeyGeneration:
+        self._all.append(KeyGeneration(f"{tag}{len(self._all)}"))
         return self._all[-1]
 
     async def _call_on(self, link: RedisLink, steps: Sequence[_Step], pause_s: float) -> None:
@@ -213,7 +213,7 @@ class Redis(Load):
             generation.ended += 1
             await self._pacer.pause(pause_s)
 
-    async def _add(self, link: RedisLink, generation: Generation) -> None:
+    async def _add(self, link: RedisLink, generation: KeyGeneration) -> None:
         form = self.rng.choice(("command", "command", "MULTI", "script"))
         kinds = tuple(self.rng.sample(KEYS, 1 if form == "command" else 3))
         token = self._token()
@@ -230,13 +230,13 @@ class Redis(Load):
             call.counts = tuple(map(_count_in, kinds, [reply] if form == "command" else reply))
             self._acknowledged += 1
 
-    async def _push(self, link: RedisLink, generation: Generation) -> None:
+    async def _push(self, link: RedisLink, generation: KeyGeneration) -> None:
         token = self._token()
         call = Call(link.node, "command", (_JOBS,), token, time.monotonic())
         generation.pushes.append(call)
         await self._send(link, call, [generation.add(_JOBS, token)])
 
-    async def _pop(self, link: RedisLink, generation: Generation) -> None:
+    async def _pop(self, link: RedisLink, generation: KeyGeneration) -> None:
         pop = Pop(link.node, self.rng.random() < 0.6, time.monotonic())
         generation.pops.append(pop)
         key = generation.key(_JOBS)
@@ -244,11 +244,13 @@ class Redis(Load):
         reply = await self._send(link, pop, [command])
         pop.token = reply[1] if reply and pop.is_blocking else reply
 
-    async def _read(self, link: RedisLink, generation: Generation) -> None:
+    async def _read(self, link: RedisLink, generation: KeyGeneration) -> None:
         kinds = self.rng.sample(KEYS, self.rng.choice((1, 1, 3)))
         await self._look(link, generation, tuple(kinds))
 
-    async def _look(self, link: RedisLink, generation: Generation, kinds: tuple[str, ...]) -> None:
+    async def _look(
+        self, link: RedisLink, generation: KeyGeneration, kinds: tuple[str, ...]
+    ) -> None:
         """Reads keys at one moment."""
         commands, is_single = list(map(generation.read, kinds)), len(kinds) == 1
         call = Call(link.node, "command" if is_single else "MULTI", kinds, None, time.monotonic())
@@ -282,12 +284,12 @@ class Redis(Load):
             else:
                 await asyncio.sleep(0.1)
 
-    async def _close_all(self, link: RedisLink, generations: deque[Generation]) -> None:
+    async def _close_all(self, link: RedisLink, generations: deque[KeyGeneration]) -> None:
         while generations:
             closing = partial(self._close, link, generations.popleft())
             await eventually(f"node {link.node} reads and deletes Redis keys", closing)
 
-    async def _close(self, link: RedisLink, generation: Generation) -> bool:
+    async def _close(self, link: RedisLink, generation: KeyGeneration) -> bool:
         """Reads all keys a last time, and deletes them; False if it has to be called again."""
         if generation.left is None:
             await self._look(link, generation, tuple(_READS))
@@ -298,7 +300,7 @@ class Redis(Load):
 
 
 def _count_in(kind: str, reply: Reply) -> int:
-    """What `Call.counts` has of the reply to `Generation.add`."""
+    """What `Call.counts` has of the reply to `KeyGeneration.add`."""
     if kind == "stream":
         return 1
     return int(reply) // _TOKEN_BYTES if kind == "string" else int(reply)

@@ -8,8 +8,8 @@ from typing import Any, TypeAlias
 from redis import exceptions
 from redis.asyncio import Connection, SSLConnection
 
+from bench.chaos.client_access import ClientAccess
 from bench.chaos.histories.operations import Outcome
-from bench.chaos.reach import Reach
 from flo.wire.phrases import NOT_RUN, OUTCOME_UNKNOWN, SCRIPT_TOO_LONG
 
 Command = tuple[str, ...]
@@ -24,7 +24,7 @@ _BROKEN = (exceptions.ConnectionError, exceptions.TimeoutError, OSError)
 class RedisLink:
     """For one call at a time. It sends nothing twice, as redis-py's `Redis` would."""
 
-    def __init__(self, reach: Reach, node: int, timeout_s: float) -> None:
+    def __init__(self, reach: ClientAccess, node: int, timeout_s: float) -> None:
         self.node = node
         """Whose entrance it uses."""
         self._timeout_s = timeout_s

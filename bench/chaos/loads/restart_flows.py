@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 
 from bench.chaos.histories.explain import Violation
 from bench.chaos.loads.queue_accounts import BLOCK_MS
-from bench.chaos.loads.stranded import BOUND_S, Flow, through_group, through_queue
+from bench.chaos.loads.stranded import BOUND_S, MessageFlow, through_group, through_queue
 from bench.chaos.rounds import Rounds
 from flo import FloClient
 
@@ -20,7 +20,7 @@ class RestartFlows:
     """Their producers rest in other rounds, where consumers are not connected all the time."""
 
     def __init__(self, rounds: Rounds) -> None:
-        self._flows = [Flow(f"flow-{number}") for number in range(len(_KINDS))]
+        self._flows = [MessageFlow(f"flow-{number}") for number in range(len(_KINDS))]
         self._calm_at = 0.0
         self._is_on = False
         self._checked = 0
@@ -62,7 +62,7 @@ class RestartFlows:
         await asyncio.gather(*map(self._check, self._flows))
         self._checked += 1
 
-    async def _check(self, flow: Flow) -> None:
+    async def _check(self, flow: MessageFlow) -> None:
         try:
             await flow.check()
         except Violation as violation:

@@ -4,14 +4,14 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 
 from cluster.primitives.objects import scan_objects
-from cluster.primitives.runs import lanes, rows, steps
+from cluster.primitives.runs import flow_control, rows, steps
 from cluster.primitives.runs.functions import (
     decode_function,
     engine_line,
     function_key,
     line_key,
 )
-from cluster.primitives.runs.posts import Posts
+from cluster.primitives.runs.posts import PartitionOutbox
 from cluster.primitives.runs.record import (
     BEFORE,
     DELAYED,
@@ -49,7 +49,7 @@ def audit(txn: ReadTransaction, is_chosen: Callable[[Run], bool] = lambda _: Tru
         _audit_run(txn, run)
     _audit_lanes(txn, runs)
     _audit_listens(txn, [run for run in runs if is_chosen(run) or not run.has_ended])
-    posts = Posts(0, 1)
+    posts = PartitionOutbox(0, 1)
     posts.load(txn)
     sizes = [len(row) for _, row in txn.scan(Table.POSTS, b"")]
     assert (posts.rows, posts.nbytes) == (len(sizes), sum(sizes))
@@ -88,7 +88,9 @@ def _audit_functions(txn: ReadTransaction, runs: list[Run]) -> None:
 
 def _audit_lanes(txn: ReadTransaction, runs: list[Run]) -> None:
     keys = keys_of(txn, Table.LANES)
-    stored = {key: lanes.read_lane(txn, key) for key in keys if len(key) == lanes.LANE_BYTES}
+    stored = {
+        key: flow_control.read_lane(txn, key) for key in keys if len(key) == flow_control.LANE_BYTES
+    }
     queued = [run for run in runs if run.gate == QUEUED]
     assert sorted(set(keys) - set(stored)) == sorted(line_key(run.lane, run) for run in queued)
     assert all(run.lane in stored for run in runs if run.gate in (QUEUED, INSIDE))
@@ -105,7 +107,7 @@ def _audit_lanes(txn: ReadTransaction, runs: list[Run]) -> None:
         assert lane.inside or not lane.queued, "a run is queued in an empty lane"
         assert not lane.pending or (key, lane.pending) in pending
         assert bool(lane.at_ms) != bool(lane.inside or lane.queued or lane.pending)
-    timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == lanes.LANE_TIMER]
+    timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == flow_control.LANE_TIMER]
     due = sorted((lane.at_ms, key) for key, lane in stored.items() if lane.at_ms)
     assert [(int.from_bytes(key[:8]), key[9:]) for key in timers] == due
 

@@ -24,7 +24,7 @@ Call = Callable[[FloClient], Awaitable[T]]
 Story = Callable[[str], Awaitable[None]]
 
 
-class Calls:
+class RetryingCaller:
     """Each try goes through any of the clients."""
 
     def __init__(self, rng: Random) -> None:
@@ -64,7 +64,7 @@ class Calls:
             await asyncio.sleep(AGAIN_S)
 
 
-class Tail:
+class StreamTail:
     """A stream, as far as it was read."""
 
     def __init__(self, name: str) -> None:
@@ -85,7 +85,7 @@ class Tail:
             yield page
 
 
-class Stories:
+class ScenarioRunner:
     """A story ends only when all that it has caused has happened, so a loss stops its customer."""
 
     def __init__(self, rng: Random) -> None:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from random import Random
 
-from bench.chaos.load import Scene
+from bench.chaos.load import LoadContext
 from bench.chaos.loads.run_worker import LEASE_S, NAME_VARIABLE
 from bench.chaos.proofs import within
 
@@ -55,7 +55,7 @@ class Workers:
 
     def __init__(
         self,
-        scene: Scene,
+        scene: LoadContext,
         name: str,
         rng: Random,
         command: list[str],

@@ -18,15 +18,15 @@ from bench.chaos.histories.runs import (
     judge_runs,
     repeated,
 )
-from bench.chaos.load import Load, Scene
+from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads import run_app
 from bench.chaos.loads.callers import open_callers
 from bench.chaos.loads.deploys import Deploys
 from bench.chaos.loads.run_app import TARGETS, app, flow, flow_edition_1, job, ping
-from bench.chaos.loads.run_calls import Calls, Stories, Tail
-from bench.chaos.loads.run_remains import check_unused, read_copies, wait_for_posts
+from bench.chaos.loads.run_calls import RetryingCaller, ScenarioRunner, StreamTail
 from bench.chaos.loads.run_worker import KEEP_S
 from bench.chaos.loads.run_workers import Workers
+from bench.chaos.loads.stored_runs import check_unused, read_copies, wait_for_posts
 from bench.chaos.result import Check
 from bench.chaos.rounds import TooLittle
 from bench.chaos.waiting import EXPECTED, eventually
@@ -48,10 +48,10 @@ class Runs(Load):
 
     name = "runs"
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
-        self._calls = Calls(self.rng)
-        self._stories = Stories(self.rng)
+        self._calls = RetryingCaller(self.rng)
+        self._stories = ScenarioRunner(self.rng)
         self._workers = Workers(scene, self.name, self.rng, [run_app.__name__])
         self._accounts: list[RunAccount] = []
         self._effects: dict[str, list[str]] = {name: [] for name in TARGETS}
@@ -163,7 +163,7 @@ class Runs(Load):
 
     async def _read_effects(self) -> None:
         """The records that the runs have posted; each came with an increment."""
-        patient, tails = self._calls.patient, {name: Tail(name) for name in TARGETS}
+        patient, tails = self._calls.patient, {name: StreamTail(name) for name in TARGETS}
         results = [each.results[0] for each in self._accounts]
         posted = sum(len(each.drawn) + len(each.received) for each in results)
 

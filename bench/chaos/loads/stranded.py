@@ -23,7 +23,7 @@ OVERTAKEN_MAX = 30
 _SLOWER_MAX = 10
 
 
-class Flow:
+class MessageFlow:
     """Numbered messages from one producer to the handlers of one queue, group or function."""
 
     def __init__(self, name: str, pause_s: float = 0.01) -> None:
@@ -75,7 +75,7 @@ class Flow:
         await eventually(f"handlers get the messages of {self.name}", has_arrived)
 
 
-async def through_queue(client: FloClient, flow: Flow) -> None:
+async def through_queue(client: FloClient, flow: MessageFlow) -> None:
     """Runs the producer and a worker until it is cancelled."""
     worker = client.new_queue_worker(queue=flow.name, handler=flow.handle, block_ms=BLOCK_MS)
     async with asyncio.TaskGroup() as group:
@@ -83,7 +83,7 @@ async def through_queue(client: FloClient, flow: Flow) -> None:
         await flow.produce(partial(client.queue.enqueue, flow.name))
 
 
-async def through_group(client: FloClient, flow: Flow) -> None:
+async def through_group(client: FloClient, flow: MessageFlow) -> None:
     """The same for a consumer group."""
     await client.stream.group_create(flow.name, GROUP)
     worker = client.new_stream_worker(

@@ -3,14 +3,14 @@
 import secrets
 from itertools import count
 
-from bench.chaos.subject import Subject
+from bench.chaos.cluster_under_test import ClusterUnderTest
 from flo.wire.routing import partition_of
 
 _PARTITIONS_MAX = 8
 """With more, clients would hardly ever meet at a key."""
 
 
-def tags_of(cluster: Subject, word: str) -> list[str]:
+def tags_of(cluster: ClusterUnderTest, word: str) -> list[str]:
     """One in braces for each of the first partitions. No earlier run has used them."""
     namespace, run = cluster.reach.namespace.encode(), secrets.token_hex(4)
     tags = (f"{{{word}-{run}-{number}}}" for number in count())

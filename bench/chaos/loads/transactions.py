@@ -14,7 +14,7 @@ from typing import TypeVar
 from bench.chaos.histories.operations import Outcome
 from bench.chaos.histories.rows import row_of
 from bench.chaos.histories.transfers import Read, State, Transfer, check_transfers
-from bench.chaos.load import Load, Scene
+from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.callers import Caller, open_callers
 from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.tags import tags_of
@@ -64,7 +64,7 @@ class Transactions(Load):
 
     name = "transactions"
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         tags = tags_of(scene.cluster, "bank")
         self._banks = [Bank(tag, f"{tags[at - 1]}journal") for at, tag in enumerate(tags)]

@@ -6,7 +6,7 @@ from bisect import bisect_left, bisect_right
 from contextlib import suppress
 from itertools import count, pairwise
 
-from bench.chaos.load import Load, Scene
+from bench.chaos.load import Load, LoadContext
 from bench.chaos.result import Check, Round
 from bench.chaos.waiting import EXPECTED, eventually
 from flo import FloClient
@@ -22,7 +22,7 @@ class Writes(Load):
 
     name = "writes"
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         self._answered: list[list[float]] = [[] for _ in range(scene.cluster.partitions)]
         """By partition, in seconds since the loads began."""

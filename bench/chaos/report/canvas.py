@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from bench.chaos.report.columns import step_s
-from bench.chaos.report.words import clock, markup
+from bench.chaos.report.formatting import clock, markup
 
 LETTER = 6.3
 """The mean width of a letter in a wide font. Nothing here can measure text."""

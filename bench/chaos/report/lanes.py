@@ -3,7 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
-from bench.chaos.report import words
+from bench.chaos.report import formatting
 from bench.chaos.report.canvas import LEFT, LETTER, Canvas
 from bench.chaos.report.columns import step_s
 from bench.chaos.result import Round
@@ -48,14 +48,14 @@ def draw_lanes(canvas: Canvas, rounds: Sequence[Round], *, are_named: bool) -> N
     states = set(map(state_of, rounds))
     legend = [(style, text) for style, text in STATES.items() if style in states]
     if cell_s:
-        legend.append(("", f"a mark holds the faults of {words.duration(cell_s)}"))
+        legend.append(("", f"a mark holds the faults of {formatting.duration(cell_s)}"))
     canvas.heading("Faults", legend)
     canvas.y -= 4
     top = canvas.y
     canvas.frame(_LANE * len(lanes) + 2)
     for index, (group, marks) in enumerate(lanes.items()):
         y = top + _LANE * index + _LANE // 2
-        canvas.text(LEFT - 6, y + 4, words.clipped(group, _LABEL_MAX), "end")
+        canvas.text(LEFT - 6, y + 4, formatting.clipped(group, _LABEL_MAX), "end")
         drawn = _marks(canvas, marks, cell_s)
         canvas.parts.append(f'<g class="mark" transform="translate(0 {y})">{drawn}</g>')
         if are_named:
@@ -73,7 +73,7 @@ def _lanes(rounds: Sequence[Round]) -> dict[str, list[Mark]]:
         pairs = list(zip(one.groups, one.names, strict=False))
         for group in dict.fromkeys(one.groups):
             names = " + ".join(name for its_group, name in pairs if its_group == group)
-            lanes[group].append((one, words.clipped(names, _NAME_MAX)))
+            lanes[group].append((one, formatting.clipped(names, _NAME_MAX)))
     return dict(sorted(lanes.items()))
 
 
@@ -89,7 +89,7 @@ def _marks(canvas: Canvas, marks: list[Mark], cell_s: int) -> str:
     for index, rounds in cells.items():
         x, until = canvas.x(index * cell_s), canvas.x((index + 1) * cell_s)
         counts = Counter(map(state_of, rounds))
-        title = f"{words.clock(index * cell_s)} {words.counted(len(rounds), 'round')}"
+        title = f"{formatting.clock(index * cell_s)} {formatting.counted(len(rounds), 'round')}"
         title += f", {counts['minority']} without a majority" * bool(counts["minority"])
         # The two colours share a mark as the rounds share the cell.
         length = max(_MARK_MIN, until - x - 1)
@@ -102,17 +102,17 @@ def _marks(canvas: Canvas, marks: list[Mark], cell_s: int) -> str:
 
 
 def _mark(x: float, length: float, title: str) -> str:
-    return f'<path d="M{x:g} 0h{length:.1f}"><title>{words.markup(title)}</title></path>'
+    return f'<path d="M{x:g} 0h{length:.1f}"><title>{formatting.markup(title)}</title></path>'
 
 
 def _title(one: Round, names: str) -> str:
-    parts = [f"{words.clock(one.began_s)} {names}"]
+    parts = [f"{formatting.clock(one.began_s)} {names}"]
     if one.nodes:
-        parts.append(f"node{'s' * (len(one.nodes) > 1)} {words.nodes(one)}")
+        parts.append(f"node{'s' * (len(one.nodes) > 1)} {formatting.nodes(one)}")
     if one.healed_s is None:
         parts.append(STATES["unhealed"])
     if one.gap_s is not None:
-        parts.append(f"gap {words.tenths(one.gap_s)}")
+        parts.append(f"gap {formatting.tenths(one.gap_s)}")
     return "; ".join(parts)
 
 
@@ -128,10 +128,10 @@ def _name(canvas: Canvas, marks: list[Mark], y: int) -> None:
         if max(left, right, within) < min(len(names), 8):
             continue
         if max(left, right) < min(len(names), within):
-            canvas.text(x + 4, y, words.clipped(names, within), "within")
+            canvas.text(x + 4, y, formatting.clipped(names, within), "within")
         elif right >= min(len(names), left):
-            text = words.clipped(names, right)
+            text = formatting.clipped(names, right)
             canvas.text(taken + 4, y, text, "name")
             taken += len(text) * LETTER
         else:
-            canvas.text(x - 4, y, words.clipped(names, left), "name end")
+            canvas.text(x - 4, y, formatting.clipped(names, left), "name end")

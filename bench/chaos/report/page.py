@@ -5,10 +5,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
 from bench.chaos.histories import liveness
-from bench.chaos.report import picture, style, words
+from bench.chaos.report import formatting, picture, style
 from bench.chaos.report.columns import CLOSE_UP_S, end_s, minute_around
+from bench.chaos.report.formatting import markup, tenths
 from bench.chaos.report.picture import tone
-from bench.chaos.report.words import markup, tenths
 from bench.chaos.result import Phase, Result, Round, Status
 
 ROUNDS_MAX = 1000
@@ -62,7 +62,7 @@ def page_of(result: Result) -> str:
         f"<style>{style.PAGE}</style></head><body><main>",
         f'<div class="brand">{_LOGO}<strong>Flo</strong><span class="muted">chaos</span></div>',
         f'<header class="{tone(result.verdict)}"><h1>{result.verdict.capitalize()}</h1>',
-        f"<p>{words.outcome(result)}</p></header>",
+        f"<p>{formatting.outcome(result)}</p></header>",
         _findings(result),
         _figures(result),
         _card("Over time", _pictures(result, range(end_s(result))), _CALLS),
@@ -108,7 +108,7 @@ def _facts(pairs: Iterable[tuple[str, object]]) -> str:
 
 
 def _badge(status: Status) -> str:
-    return f'<span class="badge {tone(status)}">{words.mark(status)}</span>'
+    return f'<span class="badge {tone(status)}">{formatting.mark(status)}</span>'
 
 
 def _command(result: Result) -> str:
@@ -122,9 +122,9 @@ def _findings(result: Result) -> str:
     if result.verdict is Status.GOOD:
         return ""
     parts: list[str] = []
-    for each in words.findings(result):
+    for each in formatting.findings(result):
         title = f"{_badge(each.status)} {markup(each.subject)}: {markup(each.claim)}"
-        detail = markup(words.explanation(each, _DETAIL_MAX), "\n\t")
+        detail = markup(formatting.explanation(each, _DETAIL_MAX), "\n\t")
         shown = f'<pre tabindex="0">{detail}</pre>' if detail else ""
         parts.append(f'<div class="inside"><h3>{title}</h3>{shown}</div>')
     title = "What went wrong" if result.verdict is Status.FAILED else "What could not be decided"
@@ -134,10 +134,10 @@ def _findings(result: Result) -> str:
 def _figures(result: Result) -> str:
     kinds = {name for each in result.rounds for name in each.names}
     figures = [
-        (f"Faults, of {words.counted(len(kinds), 'kind')}", f"{words.faults(result):,}"),
-        ("Calls that succeeded", f"{words.calls(result):,}"),
+        (f"Faults, of {formatting.counted(len(kinds), 'kind')}", f"{formatting.faults(result):,}"),
+        ("Calls that succeeded", f"{formatting.calls(result):,}"),
         ("Calls that failed", f"{sum(each.failed for each in result.timeline):,}"),
-        ("Longest gap with a majority", tenths(words.longest_gap_s(result))),
+        ("Longest gap with a majority", tenths(formatting.longest_gap_s(result))),
         ("Slowest recovery", _slowest_recovery(result.rounds)),
     ]
     return f'<dl class="figures">{_pairs(figures, "<div>{}</div>")}</dl>'
@@ -165,15 +165,15 @@ def _close_up(result: Result) -> str:
         one = max(result.rounds, key=lambda each: (each.has_majority, each.gap_s or 0))
         title = "The minute of the longest gap"
         what = f"The longest gap{' with a majority' * one.has_majority}, {tenths(one.gap_s)},"
-    remark = f"{what} came with \N{LEFT DOUBLE QUOTATION MARK}{words.kind(one)}"
-    remark += f"\N{RIGHT DOUBLE QUOTATION MARK} at {words.clock(one.began_s)}."
+    remark = f"{what} came with \N{LEFT DOUBLE QUOTATION MARK}{formatting.kind(one)}"
+    remark += f"\N{RIGHT DOUBLE QUOTATION MARK} at {formatting.clock(one.began_s)}."
     return _card(title, _pictures(result, minute_around(result, one.began_s)), remark)
 
 
 def _checks(result: Result) -> str:
     header = ("Result", "Claim", "Evidence")
     rows: list[str] = []
-    for subject, checks in words.by_subject(result.checks).items():
+    for subject, checks in formatting.by_subject(result.checks).items():
         rows.append(_divider(markup(subject), header))
         rows += (_row(_badge(c.status), markup(c.claim), markup(c.evidence)) for c in checks)
     return _card("What was checked", _table("checks", header, rows)) if rows else ""
@@ -195,11 +195,11 @@ def _gaps(rounds: list[Round]) -> str:
 
 def _by_kind(rounds: list[Round]) -> list[tuple[str, list[Round]]]:
     """The longest gaps first. Faults that came together count for neither of their kinds."""
-    pairs = {words.kind(each) for each in rounds if len(each.names) > 1}
+    pairs = {formatting.kind(each) for each in rounds if len(each.names) > 1}
     kinds: dict[str, list[Round]] = defaultdict(list)
     for each in rounds:
         is_pooled = len(each.names) > 1 and len(pairs) > _PAIRS_MAX
-        kinds["several faults at once" if is_pooled else words.kind(each)].append(each)
+        kinds["several faults at once" if is_pooled else formatting.kind(each)].append(each)
     return sorted(kinds.items(), key=lambda pair: -max(each.gap_s or 0 for each in pair[1]))
 
 
@@ -223,9 +223,9 @@ def _rounds(rounds: list[Round]) -> str:
     header = ("Began", "Faults", "Nodes", "Majority", "Lasted", "Gap", "Recovery")
     rows = (
         _row(
-            words.clock(each.began_s),
-            markup(words.kind(each)),
-            words.nodes(each) or words.NONE,
+            formatting.clock(each.began_s),
+            markup(formatting.kind(each)),
+            formatting.nodes(each) or formatting.NONE,
             "yes" if each.has_majority else "no",
             "never healed" if each.healed_s is None else tenths(each.healed_s - each.began_s),
             tenths(each.gap_s),
@@ -243,7 +243,7 @@ def _phases(phases: list[Phase]) -> str:
     header = ("Began", "Conditions", "Lasted", "Bound", "Worst wait", "Allowance", "Result")
     rows = (
         _row(
-            words.clock(each.began_s),
+            formatting.clock(each.began_s),
             markup(liveness.conditions(each)),
             tenths(each.ended_s - each.began_s),
             tenths(each.bound_s),
@@ -269,7 +269,7 @@ def _run(result: Result) -> str:
         "Cluster": result.cluster,
         "Machine": result.machine,
         "Began": result.began,
-        "Took": words.duration(result.seconds),
+        "Took": formatting.duration(result.seconds),
     }
     command = _command(result) if result.verdict is Status.GOOD else ""
     return _card("This run", _facts(pair for pair in facts.items() if pair[1]) + command)

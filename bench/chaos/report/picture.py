@@ -3,7 +3,7 @@
 import statistics
 from collections.abc import Callable
 
-from bench.chaos.report import style, words
+from bench.chaos.report import formatting, style
 from bench.chaos.report.canvas import LEFT, Canvas, Scale, linear, logarithmic
 from bench.chaos.report.columns import columns_of, end_s, step_s
 from bench.chaos.report.lanes import STATES, draw_lanes, span, state_of
@@ -33,11 +33,11 @@ def inline(result: Result, seconds: range, size: str) -> str:
 def alone(result: Result) -> str:
     """A file that needs nothing around it: it has the verdict, its style and a background."""
     canvas = Canvas(style.WIDTHS["wide"], range(end_s(result)))
-    calls = words.counted(words.calls(result), "call")
+    calls = formatting.counted(formatting.calls(result), "call")
     facts = f"flo chaos, seed {result.seed}, release {result.release}, {result.cluster}"
     canvas.text(0, 16, result.verdict.capitalize(), f"verdict {tone(result.verdict)}")
-    canvas.text(0, 36, f"{words.outcome(result)} {calls} succeeded.", "name")
-    canvas.text(0, 52, words.clipped(f"{facts}; {result.machine}", 160))
+    canvas.text(0, 36, f"{formatting.outcome(result)} {calls} succeeded.", "name")
+    canvas.text(0, 52, formatting.clipped(f"{facts}; {result.machine}", 160))
     canvas.y = 66
     _Panels(result, canvas).draw()
     width, height = canvas.width + 2 * _MARGIN, canvas.y + 2 * _MARGIN - 10
@@ -93,10 +93,10 @@ class _Panels:
     def _throughput(self) -> None:
         canvas, columns = self._canvas, columns_of(self._seconds, self._mean_s)
         colours = [f"load{index % style.LOAD_COLOURS}" for index in range(len(self._loads))]
-        names = (words.clipped(each, 20) for each in self._loads)
+        names = (formatting.clipped(each, 20) for each in self._loads)
         legend = list(zip(colours, names, strict=True))
         if self._mean_s > 1:
-            legend.append(("", f"mean of {words.duration(self._mean_s)}"))
+            legend.append(("", f"mean of {formatting.duration(self._mean_s)}"))
         canvas.heading("Calls that succeeded, per second", legend)
         top = canvas.y
         heights = [sum(each.succeeded.values()) for each in columns]
@@ -115,7 +115,7 @@ class _Panels:
         mean = statistics.fmean(sum(each.succeeded.values()) for each in self._seconds)
         if self._column_s == 1 or not mean:
             return
-        each_s = words.duration(self._column_s)
+        each_s = formatting.duration(self._column_s)
         canvas.heading("Dips below the mean of the run", [("", f"worst second of each {each_s}")])
         top = canvas.y
         scale = Scale(lambda share: min(1.0, share), (0, 0.5, 1))
@@ -128,7 +128,7 @@ class _Panels:
         canvas, most = self._canvas, max(each.failed for each in self._columns)
         if not most:
             return
-        legend = [("", f"worst second of each {words.duration(self._column_s)}")]
+        legend = [("", f"worst second of each {formatting.duration(self._column_s)}")]
         canvas.heading("Calls that failed, per second", legend if self._column_s > 1 else ())
         top = canvas.y
         y_of = self._panel(42, linear(most, 3), _count)
@@ -152,11 +152,11 @@ class _Panels:
             return
         legend = [("p50", "p50"), ("p99", "p99")]
         if self._column_s > 1:
-            of = f"second of each {words.duration(self._column_s)}"
+            of = f"second of each {formatting.duration(self._column_s)}"
             legend = [("p50", f"p50, median {of}"), ("p99", f"p99, worst {of}")]
         canvas.heading("Latency, log scale", legend)
         top = canvas.y
-        y_of = self._panel(110, logarithmic(values, _LATENCY_MIN_MS), words.latency)
+        y_of = self._panel(110, logarithmic(values, _LATENCY_MIN_MS), formatting.latency)
         for name, steps in curves.items():
             canvas.path(f"curve {name}", canvas.outline((a, b, y_of(ms)) for a, b, ms in steps))
         self._hovers(top)
@@ -204,8 +204,9 @@ class _Panels:
         for each in self._columns:
             x = canvas.x(each.from_s)
             title = (
-                f"{words.clock(each.from_s)} {each.least:,} succeeded, {each.failed:,} failed; "
-                f"p50 {words.latency(each.p50_ms)}, p99 {words.latency(each.p99_ms)}"
+                f"{formatting.clock(each.from_s)} {each.least:,} succeeded, "
+                f"{each.failed:,} failed; "
+                f"p50 {formatting.latency(each.p50_ms)}, p99 {formatting.latency(each.p99_ms)}"
             )
             canvas.parts.append(
                 f'<rect x="{x:g}" y="{top}" width="{canvas.x(each.until_s) - x:.1f}" '

@@ -9,7 +9,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from bench.chaos.report import words
+from bench.chaos.report import formatting
 from bench.chaos.result import Check, Result, Status
 from flo._util.display import escaped
 from flo.cli.common.output import is_terminal
@@ -28,25 +28,29 @@ def summary(result: Result) -> str:
     parts = [_table(result.checks) if has_colours else "\n".join(map(_line, result.checks))]
     left_out = (escaped(f"left out: {group}: {why}") for group, why in result.left_out.items())
     parts.append("\n".join(left_out))
-    for each in words.findings(result):
+    for each in formatting.findings(result):
         title = coloured(escaped(f"{each.status}: {each.subject}: {each.claim}"), each.status)
-        detail = indent(escaped(words.explanation(each, _DETAIL_MAX), "\n\t"), "    ")
+        detail = indent(escaped(formatting.explanation(each, _DETAIL_MAX), "\n\t"), "    ")
         parts.append(f"{title}\n{detail}".rstrip())
     if result.verdict is not Status.GOOD:
         parts.append(f"This command repeats the run:\n    {escaped(result.command)}")
-    ending = [words.outcome(result), _figures(result), coloured(result.verdict, result.verdict)]
+    ending = [
+        formatting.outcome(result),
+        _figures(result),
+        coloured(result.verdict, result.verdict),
+    ]
     return "\n\n".join(filter(None, [*parts, "\n".join(ending)]))
 
 
 def _figures(result: Result) -> str:
-    text = f"{words.counted(words.calls(result), 'call')} succeeded."
-    if (gap_s := words.longest_gap_s(result)) is None:
+    text = f"{formatting.counted(formatting.calls(result), 'call')} succeeded."
+    if (gap_s := formatting.longest_gap_s(result)) is None:
         return text
-    return f"{text} With a majority, the longest gap in writes was {words.tenths(gap_s)}."
+    return f"{text} With a majority, the longest gap in writes was {formatting.tenths(gap_s)}."
 
 
 def _line(check: Check) -> str:
-    cells = (words.mark(check.status), check.subject, check.claim, check.evidence)
+    cells = (formatting.mark(check.status), check.subject, check.claim, check.evidence)
     return "\t".join(map(escaped, cells))
 
 
@@ -55,13 +59,13 @@ def _table(checks: list[Check]) -> str:
     table.add_column(no_wrap=True)
     table.add_column(no_wrap=True)
     table.add_column(overflow="fold")
-    for subject, its_checks in words.by_subject(checks).items():
+    for subject, its_checks in formatting.by_subject(checks).items():
         for index, each in enumerate(its_checks):
             said = Text(escaped(each.claim))
             if each.evidence:
                 said.append(f"\n{escaped(each.evidence)}", "dim")
             name = Text("" if index else escaped(subject), "bold")
-            table.add_row(name, Text(words.mark(each.status), _COLOURS[each.status]), said)
+            table.add_row(name, Text(formatting.mark(each.status), _COLOURS[each.status]), said)
     text = StringIO()
     Console(file=text, force_terminal=True, width=shutil.get_terminal_size().columns).print(table)
     return "\n".join(each.rstrip() for each in text.getvalue().splitlines())

@@ -9,7 +9,7 @@ from cluster.primitives.runs.taking import engine_finds
 from flo.wire.run_terms import Suspects
 
 if TYPE_CHECKING:
-    from cluster.assembly.core import Assembly
+    from cluster.assembly.core import NodeAssembly
     from cluster.control.topology import Topology
     from cluster.engine.host.api_port import ApiPort
     from cluster.state.store import ReadTransaction
@@ -20,7 +20,7 @@ _READS_PER_LOOK: Final = 32
 """A node with more replicas reads them in turns."""
 
 
-class Duty(NamedTuple):
+class PartitionAssignment(NamedTuple):
     partitions: tuple[int, ...] = ()
     suspected: tuple[int, ...] = ()
     """Those of them in which suspects may be ready."""
@@ -28,11 +28,11 @@ class Duty(NamedTuple):
     """Whether a client of Ironflow's API has come."""
 
 
-class Duties:
+class AssignmentTracker:
     """Reads a replica only after it has applied an entry."""
 
     def __init__(
-        self, parts: "Assembly", topology: "Topology", reports: "Reports", api: "ApiPort"
+        self, parts: "NodeAssembly", topology: "Topology", reports: "Reports", api: "ApiPort"
     ) -> None:
         self._api = api
         self._parts = parts
@@ -41,18 +41,18 @@ class Duties:
         self._is_needed = False
         self._looks = 0
         self._asked: tuple[list[int], bool] = ([], False)
-        self._duty: Duty | None = None
+        self._duty: PartitionAssignment | None = None
         self._read_at: dict[int, int] = {}
         self._suspected: dict[int, tuple[int, bool]] = {}
 
-    def look(self) -> Duty | None:
+    def look(self) -> PartitionAssignment | None:
         """None as long as this node has never needed an engine."""
         asked = self._adopted(), self._api.was_called()
         if asked != self._asked or not self._parts.lull.spares_tick:
             self._asked, self._duty = asked, self._work_out(*asked)
         return self._duty
 
-    def _work_out(self, adopted: list[int], serves_api: bool) -> Duty | None:
+    def _work_out(self, adopted: list[int], serves_api: bool) -> PartitionAssignment | None:
         self._looks += 1
         self._is_needed = self._is_needed or serves_api or bool(adopted) or self._is_called()
         if not self._is_needed:
@@ -64,7 +64,7 @@ class Duties:
         ]
         numbers = sorted({*led, *adopted})
         suspected = [each for each in numbers if self._has_suspects(each)]
-        return Duty(tuple(numbers), tuple(suspected), serves_api)
+        return PartitionAssignment(tuple(numbers), tuple(suspected), serves_api)
 
     def _has_turn(self, number: int) -> bool:
         return (number + self._looks) % (1 + len(self._parts.partitions) // _READS_PER_LOOK) == 0

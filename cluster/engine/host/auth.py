@@ -1,22 +1,24 @@
-"""Lets the callers of Ironflow's API in by a `Gate`: the node's own, or the copy in the engine's
-process."""
+"""Lets the callers of Ironflow's API in by a `AccessGate`: the node's own, or the copy in the
+engine's process."""
 
 from collections.abc import Callable, Sequence
 from ssl import SSLContext
 from typing import Any
 
-from cluster.engine.auth import Denial, KeyOrder
+from cluster.engine.auth import Denial, KeyRequest
 from cluster.engine.host.key_requests import DOOR, Desk, Outcome, denial_of, who_is
 from cluster.gate.callers import Caller, origin_of
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 
 _NO_DESK = Denial("unimplemented", "this engine cannot manage API keys: use `flo key`")
 
 
-class GatePorter:
-    """Implements `Porter`."""
+class GateAuthenticator:
+    """Implements `Authenticator`."""
 
-    def __init__(self, gate: Gate, tls: SSLContext | None = None, desk: Desk | None = None) -> None:
+    def __init__(
+        self, gate: AccessGate, tls: SSLContext | None = None, desk: Desk | None = None
+    ) -> None:
         self._gate = gate
         self._desk = desk
         self.tls = tls
@@ -32,13 +34,13 @@ class GatePorter:
         on_withdrawn: Callable[[], None],
         *,
         is_encrypted: bool,
-    ) -> "GateVisit":
+    ) -> "GateCallerContext":
         origin = origin_of(peer, own, is_encrypted=is_encrypted)
-        return GateVisit(self._gate.enter(DOOR, origin, on_withdrawn), self._desk)
+        return GateCallerContext(self._gate.enter(DOOR, origin, on_withdrawn), self._desk)
 
 
-class GateVisit:
-    """Implements `Visit`."""
+class GateCallerContext:
+    """Implements `CallerContext`."""
 
     __slots__ = ("_caller", "_desk")
 
@@ -62,7 +64,7 @@ class GateVisit:
     def audit(self, action: str, namespace: bytes, name: bytes) -> None:
         self._caller.audit(action, namespace, name)
 
-    async def order(self, order: KeyOrder) -> Outcome:
+    async def order(self, order: KeyRequest) -> Outcome:
         if self._desk is None:
             return _NO_DESK
         if order.action != "list":

@@ -17,14 +17,14 @@ import threading
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cluster.doors.client_connection import ClientConnection
 from cluster.engine.host.ipc import Inbox, Letter, Outbox
 from cluster.engine.host.key_replica import KeySender, answer_order
+from cluster.protocols.client_connection import ClientConnection
 from cluster.util.log_lines import is_json, log_level
 
 if TYPE_CHECKING:
-    from cluster.engine.host.assignments import Duty
-    from cluster.engine.host.node_info import Site
+    from cluster.engine.host.assignments import PartitionAssignment
+    from cluster.engine.host.node_info import NodeInfo
 
 MODULE = "cluster.engine.main"
 STOP_S = 3.0
@@ -33,12 +33,12 @@ _LOOK_S = 0.01
 
 
 class ChildEngine:
-    """Implements `Running`."""
+    """Implements `RunningEngine`."""
 
-    def __init__(self, site: "Site") -> None:
+    def __init__(self, site: "NodeInfo") -> None:
         self._site = site
         self._loop = asyncio.get_running_loop()
-        self._line: _Line | None = None
+        self._line: _ChildSocket | None = None
         self._process: subprocess.Popen[bytes] | None = None
         self._ending: str | None = None
         self._thread: threading.Thread | None = None
@@ -47,7 +47,7 @@ class ChildEngine:
         except OSError as error:
             self._ending = f"could not be started: {error}"
             return
-        self._line = _Line(site, ours)
+        self._line = _ChildSocket(site, ours)
         self._thread = threading.Thread(
             target=self._keep, args=(_command(site), theirs), name="flo-engine", daemon=True
         )
@@ -57,7 +57,7 @@ class ChildEngine:
             theirs.close()
             self._ending = f"could not be started: {refused}"
 
-    def assign(self, duty: "Duty") -> None:
+    def assign(self, duty: "PartitionAssignment") -> None:
         if self._line is not None:
             self._line.assign(duty)
 
@@ -102,23 +102,23 @@ class ChildEngine:
             self._ending = _ending(self._process.wait())
 
 
-class _Line:
+class _ChildSocket:
     """The node's end of the shared socket."""
 
-    def __init__(self, site: "Site", ours: socket.socket) -> None:
+    def __init__(self, site: "NodeInfo", ours: socket.socket) -> None:
         ours.setblocking(False)
         self._site = site
         self._socket = ours
         self._loop = asyncio.get_running_loop()
         self._inbox, self._outbox = Inbox(ours), Outbox(ours)
         self._keys = KeySender(site.access, self._outbox)
-        self._duty: Duty | None = None
+        self._duty: PartitionAssignment | None = None
         self._opening: set[asyncio.Task[None]] = set()
         self._was_heard = self.has_begun = False
         self._needs_listener = self._has_listener = False
         self._loop.add_reader(ours.fileno(), self._read)
 
-    def assign(self, duty: "Duty") -> None:
+    def assign(self, duty: "PartitionAssignment") -> None:
         self._duty, self._needs_listener = duty, duty.serves_api
         self._send()
 
@@ -187,7 +187,7 @@ class _Line:
                 self._has_listener = True
 
 
-def _command(site: "Site") -> list[str]:
+def _command(site: "NodeInfo") -> list[str]:
     tls = site.config.tls
     files = () if tls is None else (tls.certificate, tls.key, tls.client_ca)
     settings = {

@@ -7,21 +7,21 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from cluster.doors.local_channel import LocalConnector
-from cluster.engine.host.assignments import Duty
-from cluster.engine.host.auth import GatePorter
+from cluster.engine.host.assignments import PartitionAssignment
+from cluster.engine.host.auth import GateAuthenticator
 from cluster.engine.host.key_requests import run_order
+from cluster.protocols.local_channel import LocalConnector
 from flo._rpc.endpoints import Endpoint
 from flo.client import FloClient
 
 if TYPE_CHECKING:
-    from cluster.doors.runner import RequestRunner
     from cluster.engine.engine import Engine
-    from cluster.engine.host.node_info import Site
+    from cluster.engine.host.node_info import NodeInfo
     from cluster.engine.host.supervisor import Supervisor
-    from cluster.gate.ask import Ask
+    from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.services.relay import Blocked
+    from cluster.protocols.runner import RequestRunner
+    from cluster.services.relay import BlockingRequest
 
 _HERE = Endpoint("localhost", 9000)
 """A name for the node in the engine's client, which opens no socket."""
@@ -39,7 +39,7 @@ class _Requests:
         """Without the requests that block."""
         self.has_asked = False
 
-    def run(self, ask: "Ask", done: "DoneCallback") -> "Blocked | None":
+    def run(self, ask: "ClientRequest", done: "DoneCallback") -> "BlockingRequest | None":
         self.has_asked = True
         weight = 0 if getattr(ask.body, "wait_ms", 0) else 1
         self.unanswered += weight
@@ -53,18 +53,18 @@ class _Requests:
 
 
 class InlineEngine:
-    """Implements `Running`."""
+    """Implements `RunningEngine`."""
 
-    def __init__(self, site: "Site") -> None:
+    def __init__(self, site: "NodeInfo") -> None:
         self._site = site
         self._requests = _Requests(site.router)
-        self._duty = Duty()
+        self._duty = PartitionAssignment()
         self._engine: Engine | None = None
         self._ending: str | None = None
         self._serves_api = False
         self._task = asyncio.create_task(self._run(), name="flo engine")
 
-    def assign(self, duty: Duty) -> None:
+    def assign(self, duty: PartitionAssignment) -> None:
         self._duty = duty
         if self._engine is None:
             return
@@ -74,7 +74,7 @@ class InlineEngine:
         if duty.serves_api and not self._serves_api and listener is not None:
             self._serves_api = True
             desk = partial(run_order, self._site.router)
-            porter = GatePorter(self._site.access.gate, self._site.tls, desk)
+            porter = GateAuthenticator(self._site.access.gate, self._site.tls, desk)
             origins, hosts = config.http.origins, config.host_names
             self._engine.serve_api(listener, porter, origins, hosts, self._site.folder)
 

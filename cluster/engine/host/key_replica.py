@@ -6,22 +6,22 @@ from collections.abc import Callable
 from itertools import count
 from typing import TYPE_CHECKING
 
-from cluster.engine.auth import Denial, KeyEntry, KeyOrder, KeyReport
+from cluster.engine.auth import Denial, KeyEntry, KeyReport, KeyRequest
 from cluster.engine.host.ipc import Letter, Outbox
-from cluster.engine.host.key_requests import DOOR, Outcome, Who, run_order
+from cluster.engine.host.key_requests import DOOR, CallerIdentity, Outcome, run_order
 from cluster.gate.callers import Caller, Origin
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from cluster.gate.grants import Grant, KeyTable, table_of_json
 
 if TYPE_CHECKING:
-    from cluster.doors.runner import RequestRunner
-    from cluster.services.access import Access
+    from cluster.protocols.runner import RequestRunner
+    from cluster.services.access import ApiKeySync
 
 
 class KeySender:
     """From its first `send` until `close`, the node confirms no table that the engine lacks."""
 
-    def __init__(self, access: "Access", outbox: Outbox) -> None:
+    def __init__(self, access: "ApiKeySync", outbox: Outbox) -> None:
         self._gate = access.gate
         self._access = access
         self._outbox = outbox
@@ -77,7 +77,7 @@ def answer_order(router: "RequestRunner", letter: Letter, send: Callable[[Letter
         result = outcome.result()
         send({"outcome": (number, isinstance(result, Denial), result)})
 
-    run_order(router, Who(*who), KeyOrder(*order)).add_done_callback(answer)
+    run_order(router, CallerIdentity(*who), KeyRequest(*order)).add_done_callback(answer)
 
 
 class KeyCopy:
@@ -85,7 +85,7 @@ class KeyCopy:
 
     def __init__(self, outbox: Outbox) -> None:
         self._outbox = outbox
-        self.gate = Gate()
+        self.gate = AccessGate()
         self.gate.set_table(KeyTable(is_closed=True))
         self.gate.is_behind = True
         self.gate.on_audit = self._audit
@@ -102,8 +102,8 @@ class KeyCopy:
         # After the tasks that were cancelled just now have had their turn.
         asyncio.get_running_loop().call_soon(self._outbox.put, {"confirmed": gate.table.version})
 
-    async def order(self, who: Who, order: KeyOrder) -> Outcome:
-        """It is a `Desk`."""
+    async def order(self, who: CallerIdentity, order: KeyRequest) -> Outcome:
+        """It is a `Acknowledger`."""
         number = next(self._numbers)
         self._orders[number] = asyncio.get_running_loop().create_future()
         self._outbox.put({"order": (number, who, order)})

@@ -1,4 +1,4 @@
-"""Runs the `KeyOrder` of a caller of Ironflow's API in the node, as a request of that caller.
+"""Runs the `KeyRequest` of a caller of Ironflow's API in the node, as a request of that caller.
 
 The engine only says who asks. The node's own gate decides, and the audit names the caller.
 """
@@ -7,24 +7,24 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
-from cluster.engine.auth import Denial, KeyEntry, KeyOrder, KeyReport
+from cluster.engine.auth import Denial, KeyEntry, KeyReport, KeyRequest
 from cluster.gate import refusals
-from cluster.gate.ask import Ask, Asker, KeyRotate
 from cluster.gate.callers import Caller, Origin
+from cluster.gate.request import ClientRequest, KeyRotate, ProtocolLimits
 from flo.wire.messages.access import KeyCreate, KeyList, KeyPage, KeyRemove, KeyRow, KeysChanged
 from flo.wire.messages.core import Body, CallContext
 from flo.wire.status import Ran, Refusal, Status
 
 if TYPE_CHECKING:
-    from cluster.doors.runner import RequestRunner
-    from cluster.gate.gate import Gate
+    from cluster.gate.gate import AccessGate
     from cluster.gate.grants import ApiKey
     from cluster.primitives.operation import Answer
+    from cluster.protocols.runner import RequestRunner
 
 DOOR = "ironflow"
 
 _CONTEXT = CallContext(deadline_ms=10_000)
-_ASKER = Asker()
+_ASKER = ProtocolLimits()
 _OF_KEYS = {
     refusals.NO_KEY: "unauthenticated",
     refusals.WRONG_KEY: "unauthenticated",
@@ -40,7 +40,7 @@ _OF_STATUS = {
 }
 
 
-class Who(NamedTuple):
+class CallerIdentity(NamedTuple):
     """A caller, in a form that a letter can carry."""
 
     digest: str | None
@@ -50,12 +50,12 @@ class Who(NamedTuple):
 
 
 Outcome: TypeAlias = KeyReport | Denial
-Desk: TypeAlias = Callable[[Who, KeyOrder], Awaitable[Outcome]]
+Desk: TypeAlias = Callable[[CallerIdentity, KeyRequest], Awaitable[Outcome]]
 
 
-def who_is(caller: Caller) -> Who:
+def who_is(caller: Caller) -> CallerIdentity:
     digest, origin = caller.digest and caller.digest.hex(), caller.origin
-    return Who(digest or None, origin.host, origin.is_local, origin.is_encrypted)
+    return CallerIdentity(digest or None, origin.host, origin.is_local, origin.is_encrypted)
 
 
 def denial_of(refusal: Refusal) -> Denial:
@@ -65,8 +65,10 @@ def denial_of(refusal: Refusal) -> Denial:
     return Denial(code, refusal.message)
 
 
-def run_order(router: "RequestRunner", who: Who, order: KeyOrder) -> "asyncio.Future[Outcome]":
-    """With its router, it is a `Desk`. The order goes on if the future is cancelled."""
+def run_order(
+    router: "RequestRunner", who: CallerIdentity, order: KeyRequest
+) -> "asyncio.Future[Outcome]":
+    """With its router, it is a `Acknowledger`. The order goes on if the future is cancelled."""
     outcome: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
     gate, body = router.admission.gate, _request_of(order)
     origin = Origin(who.host, is_local=who.is_local, is_encrypted=who.is_encrypted)
@@ -80,13 +82,13 @@ def run_order(router: "RequestRunner", who: Who, order: KeyOrder) -> "asyncio.Fu
 
     refusal = caller.refuse(body)
     if refusal is None:
-        router.run(Ask(body, _CONTEXT, _ASKER, caller), done)
+        router.run(ClientRequest(body, _CONTEXT, _ASKER, caller), done)
     else:
         done(refusal)
     return outcome
 
 
-def _request_of(order: KeyOrder) -> Body:
+def _request_of(order: KeyRequest) -> Body:
     name, digest = order.name.encode(), bytes.fromhex(order.digest)
     if order.action == "list":
         return KeyList(name, order.limit)
@@ -98,7 +100,7 @@ def _request_of(order: KeyOrder) -> Body:
     return KeyCreate(name, digest, order.right, scope, order.ttl_ms, order.keeps_open)
 
 
-def _outcome_of(answer: "Answer", order: KeyOrder, gate: "Gate") -> Outcome:
+def _outcome_of(answer: "Answer", order: KeyRequest, gate: "AccessGate") -> Outcome:
     if isinstance(answer, Refusal):
         return denial_of(answer)
     if isinstance(answer, KeyPage):

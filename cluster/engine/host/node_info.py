@@ -6,13 +6,13 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
     from cluster.config.node import NodeConfig
-    from cluster.doors.gateway import Gateway
     from cluster.engine.host.api_port import ApiPort
-    from cluster.services.access import Access
+    from cluster.protocols.gateway import Gateway
+    from cluster.services.access import ApiKeySync
     from cluster.util.clock import Clock
 
 
-class Site:
+class NodeInfo:
     def __init__(
         self,
         config: "NodeConfig",
@@ -20,7 +20,7 @@ class Site:
         clock: "Clock",
         api: "ApiPort",
         *,
-        access: "Access",
+        access: "ApiKeySync",
         tls: "SSLContext | None",
     ) -> None:
         self.config = config

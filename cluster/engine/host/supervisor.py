@@ -3,7 +3,7 @@
 import logging
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from cluster.engine.host.assignments import Duty
+from cluster.engine.host.assignments import PartitionAssignment
 from cluster.findings.cluster_view import ENGINE_DOWN, ENGINE_STARTING, ENGINE_UP
 
 if TYPE_CHECKING:
@@ -25,10 +25,10 @@ _STEP_MAX_S = 0.5
 logger = logging.getLogger("flo.engine")
 
 
-class Running(Protocol):
+class RunningEngine(Protocol):
     """One life of an engine."""
 
-    def assign(self, duty: Duty) -> None: ...
+    def assign(self, duty: PartitionAssignment) -> None: ...
 
     def was_heard(self) -> bool:
         """Whether its loop has run since the last call."""
@@ -44,7 +44,7 @@ class Running(Protocol):
 
 
 class EngineState(NamedTuple):
-    """As the fields of `Vitals` that begin with `engine`."""
+    """As the fields of `NodeHealth` that begin with `engine`."""
 
     state: str = ""
     restarts: int = 0
@@ -57,8 +57,8 @@ class Supervisor:
 
     def __init__(
         self,
-        look: "Callable[[], Duty | None]",
-        launch: "Callable[[], Running]",
+        look: "Callable[[], PartitionAssignment | None]",
+        launch: "Callable[[], RunningEngine]",
         clock: "Clock",
         tell: "Callable[[EngineState], None]",
     ) -> None:
@@ -67,8 +67,8 @@ class Supervisor:
         self._clock = clock
         self._tell = tell
         self.state = EngineState()
-        self.running: Running | None = None
-        self._duty: Duty | None = None
+        self.running: RunningEngine | None = None
+        self._duty: PartitionAssignment | None = None
         self._looked_at = 0.0
         self._start_at = 0.0
         self._silent_s = 0.0
@@ -107,7 +107,7 @@ class Supervisor:
         else:
             self._become(EngineState(ENGINE_STARTING))
 
-    def _watch(self, running: Running, now: float, passed_s: float) -> None:
+    def _watch(self, running: RunningEngine, now: float, passed_s: float) -> None:
         state, ending = self.state, running.ending()
         if ending is not None:
             if self._silent_s >= KILL_AFTER_S:

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mappi
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
-from cluster.engine.auth import Visit
+from cluster.engine.auth import CallerContext
 from flo.functions._store.gateway import Gateway
 
 Message: TypeAlias = dict[str, Any]
@@ -38,7 +38,7 @@ def not_found(message: str) -> ApiError:
     return ApiError("not_found", message)
 
 
-class Site(Protocol):
+class ApiContext(Protocol):
     """What all calls of one engine share."""
 
     folder: Path | None
@@ -53,7 +53,7 @@ class Site(Protocol):
         """With all rights: only for a namespace that the handler has checked."""
         ...
 
-    def part(self, make: "Callable[[Site], Part]") -> Part:
+    def part(self, make: "Callable[[ApiContext], Part]") -> Part:
         """The one object that `make` gives for this engine; for state in memory."""
         ...
 
@@ -69,7 +69,7 @@ class Site(Protocol):
 class Call(NamedTuple):
     """The handler of a call is cancelled when its client goes away."""
 
-    site: Site
+    site: ApiContext
     gateway: Gateway
     """That of the environment's namespace."""
     headers: Mapping[str, str]
@@ -79,7 +79,7 @@ class Call(NamedTuple):
     query: Mapping[str, str]
     body: bytes
     """Of a REST call, already inflated."""
-    visit: Visit | None = None
+    visit: CallerContext | None = None
     """The caller, for a handler that checks more than the call's right."""
 
     @property
@@ -126,7 +126,7 @@ class Duplex(NamedTuple):
     handle: Callable[[Call, AsyncIterator[Message]], AsyncIterator[Message | Batch]]
 
 
-class Rest(NamedTuple):
+class RestRoute(NamedTuple):
     verb: str
     pattern: str
     """Such as "/api/v1/config/{name}". A last part `{name*}` may contain slashes."""
@@ -139,7 +139,7 @@ class Rest(NamedTuple):
     """Of a route that needs no key: refuses strangers before a large body is read."""
 
 
-class Watch(NamedTuple):
+class WatchRoute(NamedTuple):
     """A WebSocket on which only the server speaks. The handler checks the call and notes where the
     changes begin; the handshake ends after that, and each item is then sent as JSON."""
 
@@ -147,7 +147,7 @@ class Watch(NamedTuple):
     handle: Callable[[Call], Awaitable[AsyncIterator[object]]]
 
 
-class Socket(NamedTuple):
+class SocketRoute(NamedTuple):
     """A WebSocket on which both speak. The handler gets the client's frames as they are, and each
     of its items is sent as JSON; bytes are JSON already."""
 
@@ -155,5 +155,5 @@ class Socket(NamedTuple):
     handle: Callable[[Call, AsyncIterator[bytes]], AsyncIterator[object]]
 
 
-Route: TypeAlias = Rpc | ServerStream | Duplex | Rest | Watch | Socket
+Route: TypeAlias = Rpc | ServerStream | Duplex | RestRoute | WatchRoute | SocketRoute
 """A module of handlers lists its own as `ROUTES`."""

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from cluster.engine.ironflow.calls import Rest, Route, Socket, Watch
+from cluster.engine.ironflow.calls import RestRoute, Route, SocketRoute, WatchRoute
 
 ANY = "*"
 """The verb of a whole group of REST routes."""
@@ -239,9 +239,13 @@ AREAS = (
 
 def call_of(route: Route) -> str:
     """As `Area.calls` has it."""
-    if isinstance(route, Rest):
+    if isinstance(route, RestRoute):
         return f"{route.verb} {route.pattern}"
-    return f"{WEBSOCKET} {route.pattern}" if isinstance(route, Watch | Socket) else route.method
+    return (
+        f"{WEBSOCKET} {route.pattern}"
+        if isinstance(route, WatchRoute | SocketRoute)
+        else route.method
+    )
 
 
 def missing(routes: Iterable[Route]) -> dict[str, Area]:

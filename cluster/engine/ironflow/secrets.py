@@ -1,6 +1,6 @@
 """The REST routes of secrets. No answer has a value."""
 
-from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, Rest, Route
+from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, RestRoute, Route
 from cluster.engine.ironflow.values import load_object, time_text
 from flo.exceptions import ConflictError, GenericServerError
 from flo.functions._store import secrets as _secrets
@@ -56,10 +56,10 @@ async def _delete(call: Call) -> Reply:
 
 
 ROUTES: tuple[Route, ...] = (
-    Rest("POST", "/api/v1/secrets", _set),
-    Rest("GET", "/api/v1/secrets", _list),
-    Rest("GET", "/api/v1/secrets/{name}", _get),
-    Rest("PUT", "/api/v1/secrets/{name}", _update),
-    Rest("PATCH", "/api/v1/secrets/{name}", _patch),
-    Rest("DELETE", "/api/v1/secrets/{name}", _delete),
+    RestRoute("POST", "/api/v1/secrets", _set),
+    RestRoute("GET", "/api/v1/secrets", _list),
+    RestRoute("GET", "/api/v1/secrets/{name}", _get),
+    RestRoute("PUT", "/api/v1/secrets/{name}", _update),
+    RestRoute("PATCH", "/api/v1/secrets/{name}", _patch),
+    RestRoute("DELETE", "/api/v1/secrets/{name}", _delete),
 )

@@ -15,7 +15,7 @@ from typing import Any
 from uvicorn.config import Config
 from uvicorn.server import ServerState
 
-from cluster.engine.auth import Porter
+from cluster.engine.auth import Authenticator
 from cluster.engine.ironflow.http.app import Api
 from cluster.engine.ironflow.http.connections import (
     HEAD_S,
@@ -44,7 +44,7 @@ _FRAME_BYTES_MAX = 64 << 10
 async def serve(
     listener: socket.socket,
     gateway_of: Callable[[bytes], Gateway],
-    porter: Porter,
+    porter: Authenticator,
     origins: Sequence[str],
     hosts: Sequence[str],
     *,

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar, cast
 from weakref import WeakValueDictionary
 
-from cluster.engine.ironflow.calls import Site
+from cluster.engine.ironflow.calls import ApiContext
 
 _REMEMBERED_MAX = 10_000
 
@@ -19,10 +19,10 @@ class _Read:
     readers: int = 0
 
 
-class Sharing:
+class SharedState:
     """A part of the site. Losing it costs only time."""
 
-    def __init__(self, _site: Site) -> None:
+    def __init__(self, _site: ApiContext) -> None:
         self._reads: dict[Hashable, _Read] = {}
         self._locks: WeakValueDictionary[Hashable, asyncio.Lock] = WeakValueDictionary()
         self._done_ms: dict[Hashable, int] = {}

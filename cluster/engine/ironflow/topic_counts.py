@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from os import urandom
 from typing import NamedTuple
 
-from cluster.engine.ironflow.calls import Call, Site
+from cluster.engine.ironflow.calls import ApiContext, Call
 from cluster.engine.ironflow.kv.rows import read_all
 from flo.exceptions import FloError
 from flo.functions._sourcing.log import Log, name_in
@@ -49,7 +49,7 @@ class _Span:
     counts: dict[str, Count] = field(default_factory=dict)
 
 
-class Tally:
+class TopicCounts:
     """The spans of one environment."""
 
     def __init__(self) -> None:
@@ -84,14 +84,14 @@ def _add(counts: dict[str, Count], later: Iterable[tuple[str, Count]]) -> None:
         counts[name] = Count(old.messages + new.messages, old.first, new.last) if old else new
 
 
-class Tallies:
+class TopicCountCache:
     """A part of the site, for the environments that were last asked about."""
 
-    def __init__(self, _site: Site) -> None:
-        self._tallies: dict[bytes, Tally] = {}
+    def __init__(self, _site: ApiContext) -> None:
+        self._tallies: dict[bytes, TopicCounts] = {}
 
-    def of(self, namespace: bytes) -> Tally:
-        tally = self._tallies[namespace] = self._tallies.pop(namespace, Tally())
+    def of(self, namespace: bytes) -> TopicCounts:
+        tally = self._tallies[namespace] = self._tallies.pop(namespace, TopicCounts())
         if len(self._tallies) > _ENVIRONMENTS_MAX:
             del self._tallies[next(iter(self._tallies))]
         return tally

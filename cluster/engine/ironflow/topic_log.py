@@ -3,7 +3,7 @@
 from functools import partial
 
 from cluster.engine.ironflow.calls import Call
-from cluster.engine.ironflow.shared_state import Sharing
+from cluster.engine.ironflow.shared_state import SharedState
 from flo.functions._sourcing.log import Log
 from flo.functions._sourcing.subscribing import keep
 from flo.functions._store.events import KEEP_S
@@ -19,7 +19,7 @@ _RENEW_MS = 60_000
 class SharedLog(Log):
     def __init__(self, call: Call, stream: bytes = TOPICS) -> None:
         super().__init__(call.gateway, stream)
-        self._sharing = call.site.part(Sharing)
+        self._sharing = call.site.part(SharedState)
 
     async def keep(self) -> None:
         """Sets the retention now and then, since an append makes the stream without one."""

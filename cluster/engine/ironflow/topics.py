@@ -4,7 +4,7 @@ import json
 from contextlib import suppress
 
 from cluster.engine.ironflow.calls import Call, Message, Route, Rpc, invalid
-from cluster.engine.ironflow.topic_counts import Tallies, subscribers
+from cluster.engine.ironflow.topic_counts import TopicCountCache, subscribers
 from cluster.engine.ironflow.topic_log import KEEP_MS, SharedLog
 from cluster.engine.ironflow.values import dump
 from flo.exceptions import ConflictError
@@ -66,7 +66,7 @@ async def _publish_once(log: Log, message: Event, key: bytes) -> Message:
 
 async def list_topics(call: Call, _request: Message) -> Message:
     log = SharedLog(call)
-    counts = await call.site.part(Tallies).of(call.gateway.namespace).counts(log)
+    counts = await call.site.part(TopicCountCache).of(call.gateway.namespace).counts(log)
     patterns = [pattern for pattern, _ in await subscribers(log)]
     topics = [
         {
@@ -84,7 +84,7 @@ async def list_topics(call: Call, _request: Message) -> Message:
 
 async def get_topic_stats(call: Call, request: Message) -> Message:
     topic, log = _topic_of(request), SharedLog(call)
-    tally = call.site.part(Tallies).of(call.gateway.namespace)
+    tally = call.site.part(TopicCountCache).of(call.gateway.namespace)
     positions = [position for pattern, position in await subscribers(log) if pattern.fits(topic)]
     stats: Message = {"name": topic, "consumer_count": len(positions)}
     if count := (await tally.counts(log)).get(PUBLISHED + topic):

@@ -7,13 +7,13 @@ import time
 from contextlib import suppress
 from functools import partial
 
-from cluster.engine.push.poster import CallError, Poster, shown
+from cluster.engine.push.http_client import CallError, EndpointClient, shown
 from flo._rpc.retry_loop import insist
 from flo.exceptions import FloError
 from flo.functions._store import push as pushing
 from flo.functions._store.endpoints import FLO, Endpoint
 from flo.functions._store.gateway import Gateway
-from flo.functions._store.leases import LeaseKeeper, give_back, lease_of
+from flo.functions._store.leases import RunLeaseRenewer, give_back, lease_of
 from flo.functions._store.secrets import reveal
 from flo.functions._store.values import cut, describe, text_of
 from flo.wire.messages.run import RunReport, Task
@@ -30,7 +30,12 @@ _logger = logging.getLogger("flo.engine")
 
 class Call:
     def __init__(
-        self, poster: Poster, gateway: Gateway, endpoint: Endpoint, task: Task, worker: bytes
+        self,
+        poster: EndpointClient,
+        gateway: Gateway,
+        endpoint: Endpoint,
+        task: Task,
+        worker: bytes,
     ) -> None:
         self._poster = poster
         self._gateway = gateway
@@ -49,7 +54,9 @@ class Call:
         assert running is not None
         # An endpoint of an `App` ends the task before it answers, so a lost lease is usual.
         slot = slot_of_id(self._task.run)
-        keeper = LeaseKeeper(self._gateway, slot, pushing.WORKER, _logger, loss_level=logging.DEBUG)
+        keeper = RunLeaseRenewer(
+            self._gateway, slot, pushing.WORKER, _logger, loss_level=logging.DEBUG
+        )
         keeper.hold(self._task, self, running)
         keeping = asyncio.create_task(keeper.run(), name="flo pusher lease")
         try:
@@ -75,7 +82,7 @@ class Call:
 
     async def _post_notice(self) -> None:
         task, endpoint = self._task, self._endpoint
-        body = pushing.Notice(
+        body = pushing.TaskNotification(
             text_of(self._gateway.namespace),
             format_id(task.run),
             task.task,

@@ -3,7 +3,7 @@
 from cluster.engine.ironflow.calls import ApiError, Message
 from cluster.engine.ironflow.runs import definitions, jobs, reports
 from cluster.engine.ironflow.values import dump, load
-from cluster.engine.push.poster import CallError
+from cluster.engine.push.http_client import CallError
 from flo._rpc.retry_loop import insist
 from flo.exceptions import FloError
 from flo.functions._store.gateway import Gateway

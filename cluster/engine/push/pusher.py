@@ -16,13 +16,13 @@ from flo.functions._store.endpoints import FLO, Endpoint, endpoint_of
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.leases import give_back, lease_of
 from flo.functions._store.push import WORKER
-from flo.wire.messages.run import RunTake, Served, Task, Tasks
+from flo.wire.messages.run import RunTake, ServedFunction, Task, Tasks
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import TAKE_MAX
 
 if TYPE_CHECKING:
     from cluster.engine.push.call import Call
-    from cluster.engine.push.poster import Poster
+    from cluster.engine.push.http_client import EndpointClient
 
 FUNCTION_CALLS_MAX = 64
 CALLS_MAX = 256
@@ -66,7 +66,7 @@ class Pusher:
         self._takes: set[asyncio.Task[None]] = set()
         self._calls: dict[Call, asyncio.Task[None]] = {}
         self._busy: Counter[_Name] = Counter()
-        self._poster: Poster | None = None
+        self._poster: EndpointClient | None = None
         self.loading = 0
 
     async def serve(self, gateway: Gateway, function: bytes) -> None:
@@ -147,7 +147,7 @@ class Pusher:
 
     async def _take(self, partition: int, targets: list[_Target]) -> None:
         gateway, named = targets[0].gateway, {each.function: each for each in targets}
-        served = tuple([Served(each.function, each.endpoint.version) for each in targets])
+        served = tuple([ServedFunction(each.function, each.endpoint.version) for each in targets])
         # A name for each take: `Call` reports by it where it does not know the report's number.
         worker = b"%b/push-%d" % (self._worker, next(self._numbers))
         wait_ms = 1 + int(1000 * (_WAIT_S - self._loop.time() % _WAIT_S))
@@ -177,14 +177,14 @@ class Pusher:
 
     def _begin(self, target: _Target, task: Task, worker: bytes) -> None:
         from cluster.engine.push.call import Call
-        from cluster.engine.push.poster import Poster
+        from cluster.engine.push.http_client import EndpointClient
 
         if not (self._is_current(target) and self._room(target)):
             back = self._loop.create_task(give_back(target.gateway, WORKER, [lease_of(task)]))
             self._releases.add(back)
             back.add_done_callback(self._releases.discard)
             return
-        self._poster = self._poster or Poster()
+        self._poster = self._poster or EndpointClient()
         call = Call(self._poster, target.gateway, target.endpoint, task, worker)
         self._busy[target.name] += 1
         self._calls[call] = self._loop.create_task(call.run(), name="flo pusher")

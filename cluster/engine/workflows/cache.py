@@ -11,7 +11,7 @@ _ENTRY_BYTES = 256
 _T = TypeVar("_T")
 
 
-class Bounded(Generic[_T]):
+class LruCache(Generic[_T]):
     """A cache that drops what was used least recently."""
 
     def __init__(self, bytes_max: int) -> None:
@@ -38,7 +38,7 @@ class Bounded(Generic[_T]):
             self._room += entry[1]
 
 
-class Gauge:
+class ExecutorHealth:
     """The breaker, the rate limits and the health of one executor."""
 
     def __init__(self, executor: Executor, health: Health) -> None:
@@ -118,7 +118,7 @@ class Gauge:
             self._samples, self._weight, self._answered, self._succeeded = 0, 0.0, 0.0, 0.0
 
 
-class Cached(NamedTuple):
+class CachedResult(NamedTuple):
     """The result of a plan."""
 
     output: bytes
@@ -127,20 +127,20 @@ class Cached(NamedTuple):
     """No event up to here has made it invalid."""
 
 
-class Loaded:
+class LoadedProgram:
     """A program, and what this engine has learned about its plans."""
 
     def __init__(self, program: Program, stamp: int) -> None:
         self.program = program
         self.stamp = stamp
-        self.gauges: dict[str, list[Gauge]] = {}
+        self.gauges: dict[str, list[ExecutorHealth]] = {}
         self.calls: dict[str, int] = {}
         """These two are by the name of a plan."""
 
 
-class Memory:
+class WorkflowCache:
     def __init__(self) -> None:
-        self.programs: Bounded[Loaded] = Bounded(16 << 20)
-        self.results: Bounded[Cached] = Bounded(32 << 20)
-        self.documents: Bounded[dict[object, Any]] = Bounded(8 << 20)
+        self.programs: LruCache[LoadedProgram] = LruCache(16 << 20)
+        self.results: LruCache[CachedResult] = LruCache(32 << 20)
+        self.documents: LruCache[dict[object, Any]] = LruCache(8 << 20)
         """What steps with `for_each` have decoded, so that a list is read once."""

@@ -1,7 +1,7 @@
 """Decides a task: from the program, the state and the wait that has ended follows the report.
 
-It does nothing itself, and reads only through the `World` of its `Turn`. A method that returns a
-`Result` or None has ended the present step, or has made the run wait.
+It does nothing itself, and reads only through the `ClusterAccess` of its `WorkflowTask`. A method
+that returns a `Result` or None has ended the present step, or has made the run wait.
 """
 
 from cluster.engine.workflows import fanout
@@ -18,7 +18,7 @@ from cluster.engine.workflows.task import (
     TIMEOUT,
     Result,
     StepError,
-    Turn,
+    WorkflowTask,
     is_failure,
 )
 from cluster.engine.workflows.values import Values
@@ -41,17 +41,17 @@ _ENDS = {
 }
 
 
-async def decide(turn: Turn) -> None:
+async def decide(turn: WorkflowTask) -> None:
     """Fills the report of the turn, and changes its state."""
-    core = _Core(turn)
+    core = _TaskDecider(turn)
     try:
         await core.run()
     except StepError as error:
         core.fail(error.args[1])
 
 
-class _Core:
-    def __init__(self, turn: Turn) -> None:
+class _TaskDecider:
+    def __init__(self, turn: WorkflowTask) -> None:
         self._turn = turn
         self._state = turn.state
         self._steps = turn.program["steps"]

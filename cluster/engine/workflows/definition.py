@@ -3,8 +3,7 @@
 from typing import Any, NamedTuple
 
 from cluster.engine.workflows import document
-from cluster.engine.workflows.document import Mistake as Mistake
-from cluster.engine.workflows.document import Node
+from cluster.engine.workflows.document import Diagnostic, Node
 from cluster.engine.workflows.fields import Fields, Reader, quoted
 from cluster.engine.workflows.policies import (
     TARGET_BYTES_MAX,
@@ -50,19 +49,19 @@ _DAILY = "0 12 * * *"
 _STATUSES = ("failed", "completed", "cancelled", "timed_out")
 
 
-class Parsed(NamedTuple):
+class ParseResult(NamedTuple):
     program: Program | None
     """None if there are mistakes."""
     stored: bytes
-    mistakes: list[Mistake]
+    mistakes: list[Diagnostic]
 
 
-def check(source: bytes) -> list[Mistake]:
+def check(source: bytes) -> list[Diagnostic]:
     """All mistakes of a definition, in the order of its text."""
     return parse(source).mistakes
 
 
-def parse(source: bytes, name: str | None = None) -> Parsed:
+def parse(source: bytes, name: str | None = None) -> ParseResult:
     """With `name`, any other name in the text is a mistake."""
     root, mistakes = document.read(source)
     if root is not None:
@@ -70,9 +69,9 @@ def parse(source: bytes, name: str | None = None) -> Parsed:
         if not mistakes:
             stored = pack_program(program)
             if len(stored) <= SOURCE_BYTES_MAX:
-                return Parsed(program, stored, [])
-            mistakes.append(Mistake(1, 1, "the workflow is too large: use fewer aliases"))
-    return Parsed(None, b"", sorted(dict.fromkeys(mistakes), key=lambda each: each[:2]))
+                return ParseResult(program, stored, [])
+            mistakes.append(Diagnostic(1, 1, "the workflow is too large: use fewer aliases"))
+    return ParseResult(None, b"", sorted(dict.fromkeys(mistakes), key=lambda each: each[:2]))
 
 
 class _Definition:

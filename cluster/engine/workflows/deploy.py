@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgpack  # type: ignore[import-untyped]
 
-from cluster.engine.work import Work
+from cluster.engine.work import TaskContext
 from cluster.engine.workflows.definition import parse
 from cluster.engine.workflows.program import Program, unpack_program
 from flo.exceptions import ConflictError
@@ -36,7 +36,7 @@ _NOT_PERMITTED = (
 )
 
 
-class _Head(NamedTuple):
+class _LatestDefinition(NamedTuple):
     """The newest text of a workflow. Every change writes this key, and is guarded by it."""
 
     newest: Version
@@ -44,7 +44,7 @@ class _Head(NamedTuple):
     disabled: bool
 
 
-async def serve(work: Work) -> RunReport:
+async def serve(work: TaskContext) -> RunReport:
     deployment = _deployment(work.task.input)
     if deployment is None:
         message = b"the input is not a workflow deployment: use `flo workflow create`"
@@ -109,7 +109,7 @@ class _Workflow:
             return True
         return await may_follow(self._gateway, self._function, trigger)
 
-    async def _set_trigger(self, program: Program, head: _Head) -> None:
+    async def _set_trigger(self, program: Program, head: _LatestDefinition) -> None:
         """The stored program proves nothing: whoever writes in the namespace can replace it."""
         trigger = _trigger(program, paused=head.disabled)
         if trigger is None or await self._may_follow(trigger):
@@ -128,7 +128,10 @@ class _Workflow:
                 serial = 1 if old is None else old.newest.serial + 1
                 now_ms = self._gateway.now_ms()
                 newest = Version(serial, program["version"], program["idempotency"], now_ms)
-                head, row = _Head(newest, digest, bool(old and old.disabled)), msgpack.packb(newest)
+                head, row = (
+                    _LatestDefinition(newest, digest, bool(old and old.disabled)),
+                    msgpack.packb(newest),
+                )
                 writes = (
                     SystemChange(terms.source_key(name, serial), source),
                     SystemChange(program_key(name, serial), stored),
@@ -166,17 +169,17 @@ class _Workflow:
             await self._set_trigger(program, head)
             followed = guard
 
-    async def _program(self, head: _Head) -> Program | None:
+    async def _program(self, head: _LatestDefinition) -> Program | None:
         key = program_key(self._name, head.newest.serial)
         row = await system.get(self._gateway, self._slot, key)
         return None if row is None else (await asyncio.to_thread(unpack_program, row.value))[0]
 
-    async def _head(self) -> tuple[_Head | None, int]:
+    async def _head(self) -> tuple[_LatestDefinition | None, int]:
         row = await system.get(self._gateway, self._slot, self._key)
         if row is None:
             return None, 0
         newest, digest, disabled = msgpack.unpackb(row.value)
-        return _Head(Version(*newest), digest, disabled), row.version
+        return _LatestDefinition(Version(*newest), digest, disabled), row.version
 
     async def _is_defined(self) -> bool:
         """The function can be deleted like any other, and its keys stay."""
@@ -184,7 +187,9 @@ class _Workflow:
         page: Functions = await self._gateway.ask(body, self._slot)
         return any(each.name == self._function and not each.deleted for each in page.functions)
 
-    async def _commit(self, head: _Head, guard: int, writes: tuple[SystemChange, ...]) -> None:
+    async def _commit(
+        self, head: _LatestDefinition, guard: int, writes: tuple[SystemChange, ...]
+    ) -> None:
         rule = FunctionRule(
             self._gateway.namespace,
             self._slot,
@@ -198,7 +203,7 @@ class _Workflow:
         await system.commit(self._gateway, self._slot, {self._key: guard}, writes, (rule,))
 
 
-def _schedule(program: Program, head: _Head) -> Schedule | None:
+def _schedule(program: Program, head: _LatestDefinition) -> Schedule | None:
     fields = program["schedule"]
     if fields is None:
         return None

@@ -39,7 +39,7 @@ _REMEDIES = {
 }
 
 
-class Mistake(NamedTuple):
+class Diagnostic(NamedTuple):
     """What is wrong at a place of a text. Lines and columns count from 1."""
 
     line: int
@@ -64,10 +64,10 @@ class Node:
 
 
 class _UnreadableError(Exception):
-    """Its arguments are those of a `Mistake` behind which nothing can be read."""
+    """Its arguments are those of a `Diagnostic` behind which nothing can be read."""
 
 
-def read(source: bytes) -> tuple[Node | None, list[Mistake]]:
+def read(source: bytes) -> tuple[Node | None, list[Diagnostic]]:
     """The root, unless the text cannot be read to its end."""
     builder = _Builder()
     try:
@@ -81,7 +81,7 @@ def read(source: bytes) -> tuple[Node | None, list[Mistake]]:
         builder = _Builder()
         return builder.build(lenient), builder.mistakes
     except _UnreadableError as error:
-        return None, [*builder.mistakes, Mistake(*error.args)]
+        return None, [*builder.mistakes, Diagnostic(*error.args)]
 
 
 def _decoded(source: bytes) -> str:
@@ -124,7 +124,7 @@ def _one_escape(pair: re.Match[str]) -> str:
 
 
 @dataclass(slots=True)
-class _Open:
+class _OpenContainer:
     """A list or a map whose end has not come yet."""
 
     node: Node
@@ -134,8 +134,8 @@ class _Open:
 
 class _Builder:
     def __init__(self) -> None:
-        self.mistakes: list[Mistake] = []
-        self._open: list[_Open] = []
+        self.mistakes: list[Diagnostic] = []
+        self._open: list[_OpenContainer] = []
         self._anchors: dict[str, Node] = {}
         self._root: Node | None = None
         self._weight = 0
@@ -163,7 +163,7 @@ class _Builder:
             is_map = isinstance(event, yaml.MappingStartEvent)
             node = Node(line, column, {} if is_map else [], depth=1)
             self._count(node, event.tag)
-            self._open.append(_Open(node, event.anchor, []))
+            self._open.append(_OpenContainer(node, event.anchor, []))
         elif isinstance(event, yaml.CollectionEndEvent):
             self._close(self._open.pop())
         elif isinstance(event, yaml.AliasEvent):
@@ -204,7 +204,7 @@ class _Builder:
         elif not node.is_null:
             self._tell(node, "a second document begins here: a file holds one workflow")
 
-    def _close(self, ended: _Open) -> None:
+    def _close(self, ended: _OpenContainer) -> None:
         node, items = ended.node, ended.items
         node.value = items if isinstance(node.value, list) else self._entries(items)
         self._add(node, ended.anchor)
@@ -233,7 +233,7 @@ class _Builder:
         return entries
 
     def _tell(self, node: Node, message: str) -> None:
-        self.mistakes.append(Mistake(node.line, node.column, message))
+        self.mistakes.append(Diagnostic(node.line, node.column, message))
 
 
 def _syntax(text: str, error: yaml.MarkedYAMLError) -> _UnreadableError:

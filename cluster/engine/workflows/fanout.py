@@ -7,7 +7,14 @@ from typing import Any
 
 from cluster.engine.workflows.program import Step, Template
 from cluster.engine.workflows.state import FanState
-from cluster.engine.workflows.task import BROKEN, SUCCESS, Result, StepError, Turn, is_failure
+from cluster.engine.workflows.task import (
+    BROKEN,
+    SUCCESS,
+    Result,
+    StepError,
+    WorkflowTask,
+    is_failure,
+)
 from cluster.engine.workflows.values import Values, decoded, encoded, too_large
 from flo.wire.messages import run as wire
 from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, Next, StepStatus
@@ -20,7 +27,7 @@ _RETRY_NOTES_MAX = 20
 
 
 class FanOut:
-    def __init__(self, turn: Turn, values: Values, step: Step) -> None:
+    def __init__(self, turn: WorkflowTask, values: Values, step: Step) -> None:
         self._turn = turn
         self._values = values
         self._step = step
@@ -151,7 +158,7 @@ class FanOut:
         return b"[%b]" % b",".join(outputs)
 
 
-def give_up(turn: Turn) -> None:
+def give_up(turn: WorkflowTask) -> None:
     """Ends a fan-out. Its open calls are cancelled, and those of this task are not made."""
     fan, turn.state.fan = turn.state.fan, None
     if fan is not None:

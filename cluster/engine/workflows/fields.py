@@ -4,7 +4,7 @@ import difflib
 import re
 from collections.abc import Collection, Iterator, Sequence
 
-from cluster.engine.workflows.document import Mistake, Node
+from cluster.engine.workflows.document import Diagnostic, Node
 from flo._util.durations import amount_of
 from flo.wire.messages.workflow_terms import WORKFLOW_NAME_BYTES_MAX
 
@@ -34,12 +34,12 @@ def quoted(text: str) -> str:
 class Reader:
     """Collects the mistakes of one text."""
 
-    def __init__(self, mistakes: list[Mistake]) -> None:
+    def __init__(self, mistakes: list[Diagnostic]) -> None:
         self.mistakes = mistakes
         self._guessing = _GUESSING
 
     def tell(self, node: Node, message: str) -> None:
-        self.mistakes.append(Mistake(node.line, node.column, message))
+        self.mistakes.append(Diagnostic(node.line, node.column, message))
 
     def advice(self, word: str, known: Collection[str]) -> str:
         """The end of a message about an unknown word: the nearest known one, and the others."""

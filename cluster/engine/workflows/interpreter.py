@@ -8,12 +8,12 @@ from typing import TypeAlias
 
 import msgpack  # type: ignore[import-untyped]
 
-from cluster.engine.work import Work
-from cluster.engine.workflows.cache import Loaded, Memory
+from cluster.engine.work import TaskContext
+from cluster.engine.workflows.cache import LoadedProgram, WorkflowCache
 from cluster.engine.workflows.core import decide
 from cluster.engine.workflows.program import FORMAT, unpack_program
 from cluster.engine.workflows.state import LaterFormatError, decode_memo, encode_memo
-from cluster.engine.workflows.task import Turn
+from cluster.engine.workflows.task import WorkflowTask
 from flo.functions._store import system_keys as system
 from flo.functions._store.event_records import decode_event, fits
 from flo.functions._store.followers import end_of, id_after, position_of, stream_slot
@@ -36,11 +36,11 @@ _Key: TypeAlias = tuple[bytes, bytes, int]
 
 class Interpreter:
     def __init__(self) -> None:
-        self._memory = Memory()
+        self._memory = WorkflowCache()
         self._chance = Random()
-        self._unsent: dict[_Key, asyncio.Task[Loaded | None]] = {}
+        self._unsent: dict[_Key, asyncio.Task[LoadedProgram | None]] = {}
 
-    async def serve(self, work: Work) -> RunReport:
+    async def serve(self, work: TaskContext) -> RunReport:
         task = work.task
         key = (work.gateway.namespace, task.function, task.version)
         try:
@@ -57,7 +57,7 @@ class Interpreter:
             )
             return work.report(Next.FAIL, output=reason)
         state.stamp = loaded.stamp
-        turn = Turn(loaded, state, task, _Cluster(work, self._chance), self._memory)
+        turn = WorkflowTask(loaded, state, task, _Cluster(work, self._chance), self._memory)
         await decide(turn)
         return work.report(
             turn.next,
@@ -70,7 +70,7 @@ class Interpreter:
             posts=tuple(turn.posts),
         )
 
-    async def _confirmed(self, gateway: Gateway, key: _Key) -> Loaded | None:
+    async def _confirmed(self, gateway: Gateway, key: _Key) -> LoadedProgram | None:
         """The program as it is stored now: if keys were replaced, its serial has another text.
 
         Tasks share a read only until it is sent, so it is younger than each of their runs.
@@ -81,7 +81,7 @@ class Interpreter:
             loading.add_done_callback(lambda done: done.cancelled() or done.exception())
         return await asyncio.shield(self._unsent[key])
 
-    async def _load(self, gateway: Gateway, key: _Key) -> Loaded | None:
+    async def _load(self, gateway: Gateway, key: _Key) -> LoadedProgram | None:
         del self._unsent[key]
         _, function, serial = key
         slot, name = gateway.home(function), function.removeprefix(WORKFLOW)
@@ -100,15 +100,15 @@ class Interpreter:
             program, nbytes = unpack_program(stored.value)
             if program["format"] > FORMAT:
                 raise LaterFormatError
-            loaded = Loaded(program, row.version)
+            loaded = LoadedProgram(program, row.version)
             programs.put(key, loaded, nbytes)
         return loaded
 
 
 class _Cluster:
-    """The `World` of a task."""
+    """The `ClusterAccess` of a task."""
 
-    def __init__(self, work: Work, chance: Random) -> None:
+    def __init__(self, work: TaskContext, chance: Random) -> None:
         self._gateway = work.gateway
         self._run = work.task.run
         self.namespace = work.gateway.namespace

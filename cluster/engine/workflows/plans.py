@@ -5,7 +5,7 @@ Each function returns the plan's result, or None if the run waits.
 
 from hashlib import blake2b
 
-from cluster.engine.workflows.cache import Cached, Gauge
+from cluster.engine.workflows.cache import CachedResult, ExecutorHealth
 from cluster.engine.workflows.program import Cache, Plan, Step
 from cluster.engine.workflows.state import PlanState
 from cluster.engine.workflows.task import (
@@ -14,7 +14,7 @@ from cluster.engine.workflows.task import (
     TIMEOUT,
     Result,
     StepError,
-    Turn,
+    WorkflowTask,
     is_failure,
 )
 from cluster.engine.workflows.values import Values, decoded, encoded, follow
@@ -22,7 +22,7 @@ from flo.wire.messages import run as wire
 
 
 class PlanCall:
-    def __init__(self, turn: Turn, values: Values, step: Step) -> None:
+    def __init__(self, turn: WorkflowTask, values: Values, step: Step) -> None:
         self._turn = turn
         self._values = values
         self._step = step
@@ -31,7 +31,7 @@ class PlanCall:
         self._now_ms = turn.world.now_ms()
         gauges = turn.loaded.gauges
         if name not in gauges:
-            gauges[name] = [Gauge(each, plan["health"]) for each in plan["executors"]]
+            gauges[name] = [ExecutorHealth(each, plan["health"]) for each in plan["executors"]]
         self._gauges = gauges[name]
 
     async def call(self) -> Result | None:
@@ -65,7 +65,7 @@ class PlanCall:
         if not has_failed:
             turn.note(b"plan_executor_success", executor["name"])
             if way.key and result.outcome == SUCCESS:
-                cached = Cached(result.output, self._now_ms, way.position)
+                cached = CachedResult(result.output, self._now_ms, way.position)
                 turn.memory.results.put(way.key, cached, len(result.output))
             return result
         way.tries, way.first_ms = way.tries + 1, way.first_ms or ended.began_ms

@@ -7,7 +7,7 @@ from typing import Any
 import msgpack  # type: ignore[import-untyped]
 
 from cluster.engine.workflows.program import START
-from flo.wire.messages.workflow_terms import MEMO_FORMAT, Standing
+from flo.wire.messages.workflow_terms import MEMO_FORMAT, WorkflowMemo
 from flo.wire.shapes import pack
 
 
@@ -96,7 +96,7 @@ def encode_memo(state: State, version: str, signal: str) -> bytes:
     )
     is_waiting = Phase.SIGNAL <= state.phase <= Phase.PAUSE
     packed = pack(own)
-    standing = Standing(
+    standing = WorkflowMemo(
         MEMO_FORMAT, version, state.step, is_waiting, signal, state.attributes, packed
     )
     return pack(standing)
@@ -109,7 +109,7 @@ def decode_memo(memo: bytes) -> State:
     fields = msgpack.unpackb(memo, strict_map_key=False)
     if fields[0] > MEMO_FORMAT:
         raise LaterFormatError
-    standing = Standing(*fields)
+    standing = WorkflowMemo(*fields)
     head, way, results, plan, fan = msgpack.unpackb(standing.state, strict_map_key=False)
     state = State(head[0], standing.step, standing.attributes, *head[1:], *way, *results)
     state.plan, state.fan = plan and PlanState(*plan), fan and FanState(*fan)

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import NamedTuple, Protocol
 
-from cluster.engine.workflows.cache import Loaded, Memory
+from cluster.engine.workflows.cache import LoadedProgram, WorkflowCache
 from cluster.engine.workflows.program import Retry, Target
 from cluster.engine.workflows.state import Phase, State
 from flo.wire import phrases
@@ -31,7 +31,7 @@ _OPEN = StepStatus.OPEN.value
 _DOUBLINGS_MAX = 48
 
 
-class World(Protocol):
+class ClusterAccess(Protocol):
     """What a task may ask of the cluster. Most tasks await none of it."""
 
     @property
@@ -74,9 +74,14 @@ class StepError(Exception):
         return Result(self.args[0], self.args[1].encode(), is_error=True)
 
 
-class Turn:
+class WorkflowTask:
     def __init__(
-        self, loaded: Loaded, state: State, task: Task, world: World, memory: Memory
+        self,
+        loaded: LoadedProgram,
+        state: State,
+        task: Task,
+        world: ClusterAccess,
+        memory: WorkflowCache,
     ) -> None:
         self.loaded = loaded
         self.program = loaded.program

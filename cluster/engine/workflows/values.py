@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from cluster.engine.workflows.program import Path, Template
-from cluster.engine.workflows.task import BROKEN, SUCCESS, Result, StepError, Turn
+from cluster.engine.workflows.task import BROKEN, SUCCESS, Result, StepError, WorkflowTask
 from flo.wire.messages.engine_terms import NAME_MARK, marked
 from flo.wire.messages.run import NewStep
 from flo.wire.messages.run_ids import format_id
@@ -70,7 +70,7 @@ def output_of(result: Result) -> bytes:
 
 
 class Values:
-    def __init__(self, turn: Turn) -> None:
+    def __init__(self, turn: WorkflowTask) -> None:
         self._turn = turn
         self.known: dict[object, Any] = {}
         """What this task has read: results by the number of their step, and decoded documents by

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.group import letters
-from cluster.primitives.group.kept import take_kept
+from cluster.primitives.group import dead_letters
 from cluster.primitives.group.layouts import (
     WAIT_FOR_KEYS,
     WAIT_FOR_LEASE,
     WAIT_FOR_RECORDS,
 )
 from cluster.primitives.group.lease import admit, end_lease, hold_lease, renew_lease
+from cluster.primitives.group.retained_settings import take_kept
 from cluster.primitives.group.rows import (
     DELAYED,
     DUE,
@@ -28,7 +28,7 @@ from cluster.primitives.group.rows import (
     SLOTS_DEFAULT,
     delete_group_name,
 )
-from cluster.primitives.group.take import Choice, take_range
+from cluster.primitives.group.take import DeliverySelection, take_range
 from cluster.primitives.group.work import find_group, open_group
 from cluster.primitives.objects import object_key
 from cluster.primitives.stream.commands import GROUP_TABLES
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
         RequeueCommand,
         TouchCommand,
     )
-    from cluster.primitives.group.work import GroupWork
+    from cluster.primitives.group.work import GroupUpdate
     from cluster.state.commands import Result
 
 _DONE: Final[Result] = (0,)
@@ -111,12 +111,12 @@ def delete(context: Context, command: GroupCommand) -> Result:
     return 0, True
 
 
-def drop_group(work: GroupWork) -> None:
+def drop_group(work: GroupUpdate) -> None:
     context, txn, group = work.context, work.context.txn, work.group
     if group.lease_timer_ms:
         context.timers.remove(txn, group.lease_timer_ms, LEASE_TIMER, work.prefix)
     delete_group_name(txn, work.prefix)
-    letters.forget_all(context, group)
+    dead_letters.forget_all(context, group)
     context.groups.delete(txn, work.opened.full)
     for table in GROUP_TABLES:
         context.garbage.add(txn, table, work.prefix)
@@ -162,7 +162,7 @@ def read(context: Context, command: GroupReadCommand) -> Result:
         _wake_next(work)
         work.finish()
         return 0, b"delivered", work.stream.stream_id, ids
-    choice = Choice(work, consumer, limit, max_bytes)
+    choice = DeliverySelection(work, consumer, limit, max_bytes)
     if is_open and choice.choose_due():
         choice.choose_new()
     if choice.refused is not None:
@@ -242,7 +242,7 @@ def claim(context: Context, command: ClaimCommand) -> Result:
         work.finish()
         return _LOCKED
     work.pass_trimmed()
-    choice = Choice(work, consumer, limit, max_bytes)
+    choice = DeliverySelection(work, consumer, limit, max_bytes)
     cursor: Id | None = None
     if hold_lease(work, consumer):
         cursor = choice.choose_claimed((start[0], start[1]), min_idle_ms)
@@ -263,10 +263,10 @@ def requeue(context: Context, command: RequeueCommand) -> Result:
     state, due_ms = (DELAYED, context.stamp_ms + delay_ms) if delay_ms else (DUE, NEVER_MS)
     for each in ids:
         of = (each[0], each[1])
-        letter = letters.find(context.txn, work.group, of)
+        letter = dead_letters.find(context.txn, work.group, of)
         if letter is None or work.is_gone(of):
             continue
-        letters.forget(context, work.group, of)
+        dead_letters.forget(context, work.group, of)
         entry = letter.moved(state, due_ms)
         entry.slot = work.slot_of(get_head(context.txn, work.stream.stream_id, of).key_hash)
         entry.excused = entry.deliveries
@@ -281,20 +281,20 @@ def purge(context: Context, command: GroupCommand) -> Result:
     work = find_group(context, namespace, stream, name)
     if work is None:
         return 0, 0
-    count = sum(1 for _ in letters.remaining(context.txn, work.stream, work.group))
-    letters.forget_all(context, work.group)
+    count = sum(1 for _ in dead_letters.remaining(context.txn, work.stream, work.group))
+    dead_letters.forget_all(context, work.group)
     work.finish()
     return 0, count
 
 
-def _wake_next(work: GroupWork) -> None:
+def _wake_next(work: GroupUpdate) -> None:
     """Wakes another blocked read while records are left, as the one that was woken may have ended
     or may not be allowed to take them."""
     if work.group.free or is_before(work.group.cursor, work.stream.last):
         work.context.touch(work.topic, 1)
 
 
-def _refuse(work: GroupWork, choice: Choice) -> Result:
+def _refuse(work: GroupUpdate, choice: DeliverySelection) -> Result:
     """Refuses a read whose first record does not fit in an answer, and wakes another consumer,
     which may accept larger ones."""
     refused = choice.refused
@@ -304,7 +304,7 @@ def _refuse(work: GroupWork, choice: Choice) -> Result:
     return int(Reason.FIELD_TOO_LONG), refused
 
 
-def _nothing(work: GroupWork, command: GroupReadCommand, *, holds: bool) -> Result:
+def _nothing(work: GroupUpdate, command: GroupReadCommand, *, holds: bool) -> Result:
     """The result of a read that found nothing. If the mode or the lease has changed, it has new
     arguments that say what to wait for."""
     waits = WAIT_FOR_RECORDS if holds else WAIT_FOR_LEASE
@@ -318,7 +318,7 @@ def _nothing(work: GroupWork, command: GroupReadCommand, *, holds: bool) -> Resu
     return EMPTY, (*command[4:9], waits, command[10])
 
 
-def _begin_at(work: GroupWork, start: Id) -> None:
+def _begin_at(work: GroupUpdate, start: Id) -> None:
     group, stream = work.group, work.stream
     if start == FIRST_ID:
         return
@@ -327,13 +327,13 @@ def _begin_at(work: GroupWork, start: Id) -> None:
     group.cursor_ordinal = stream.appended if row is None else row.ordinal
 
 
-def _begin_at_end(work: GroupWork) -> None:
+def _begin_at_end(work: GroupUpdate) -> None:
     work.group.cursor_ms, work.group.cursor_sequence = work.stream.last
     work.group.cursor_ordinal = work.stream.appended
 
 
 def _set(
-    work: GroupWork,
+    work: GroupUpdate,
     ack_timeout_ms: int | None,
     max_deliver: int | None,
     max_standbys: int | None,

@@ -19,7 +19,7 @@ from flo.wire.limits import WAIT_MS_MAX
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.group.rows import Entry
-    from cluster.primitives.group.work import GroupWork
+    from cluster.primitives.group.work import GroupUpdate
     from cluster.primitives.stream.rows import Id
 
 LEASE_MS: Final = 30_000
@@ -37,7 +37,7 @@ _LOOKED_MAX = 1_000
 _GONE_LOOKED_MAX = 16
 
 
-def admit(work: GroupWork, consumer: bytes) -> bool:
+def admit(work: GroupUpdate, consumer: bytes) -> bool:
     """Makes a consumer a member, unless the group has its maximum of standby consumers."""
     group, context = work.group, work.context
     is_exclusive = group.mode == EXCLUSIVE
@@ -53,7 +53,7 @@ def admit(work: GroupWork, consumer: bytes) -> bool:
     return True
 
 
-def hold_lease(work: GroupWork, consumer: bytes) -> bool:
+def hold_lease(work: GroupUpdate, consumer: bytes) -> bool:
     """Whether a consumer may get records now, because it holds the lease or can take it."""
     group, context = work.group, work.context
     if group.mode != EXCLUSIVE:
@@ -70,20 +70,20 @@ def hold_lease(work: GroupWork, consumer: bytes) -> bool:
     return True
 
 
-def renew_lease(work: GroupWork, consumer: bytes) -> None:
+def renew_lease(work: GroupUpdate, consumer: bytes) -> None:
     """Renews the lease if this consumer holds it."""
     if consumer and work.group.holds(consumer, work.context.stamp_ms):
         hold_lease(work, consumer)
 
 
-def restore_lease(work: GroupWork, holder: bytes, until_ms: int) -> None:
+def restore_lease(work: GroupUpdate, holder: bytes, until_ms: int) -> None:
     """Restores the lease of an imported group, whose holder may continue."""
     work.group.holder = holder
     work.group.lease_until_ms = until_ms
     _set_timer(work, max(until_ms - RENEW_MS, work.context.stamp_ms))
 
 
-def end_lease(work: GroupWork) -> bool:
+def end_lease(work: GroupUpdate) -> bool:
     """Removes the holder and returns its entries. When all are returned, the next standby consumer
     can take over; until then nobody can, and this returns false."""
     group = work.group
@@ -128,13 +128,13 @@ def standby_topic(topic: bytes) -> bytes:
     return b"h" + topic[1:]
 
 
-def _set_timer(work: GroupWork, at_ms: int) -> None:
+def _set_timer(work: GroupUpdate, at_ms: int) -> None:
     context = work.context
     work.group.lease_timer_ms = at_ms
     context.timers.add(context.txn, at_ms, LEASE_TIMER, work.prefix)
 
 
-def _give_back_some(work: GroupWork, holder: bytes) -> bool:
+def _give_back_some(work: GroupUpdate, holder: bytes) -> bool:
     """Returns a limited number of a consumer's leased entries for redelivery; true when none is
     left."""
     group = work.group
@@ -157,7 +157,7 @@ def _give_back_some(work: GroupWork, holder: bytes) -> bool:
     return is_all
 
 
-def _drop_gone(work: GroupWork, joining: bytes) -> None:
+def _drop_gone(work: GroupUpdate, joining: bytes) -> None:
     """Removes consumers that are gone, a few for each one that joins."""
     context = work.context
     gone: list[bytes] = []
@@ -172,7 +172,7 @@ def _drop_gone(work: GroupWork, joining: bytes) -> None:
         work.set_joined(name, joined=False)
 
 
-def _drop_silent(work: GroupWork) -> bool:
+def _drop_silent(work: GroupUpdate) -> bool:
     """Removes one standby consumer that was silent for too long, if there is one."""
     context, holder = work.context, work.group.holder
     members = scan_members(context.txn, work.prefix)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from heapq import merge
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from cluster.primitives.group.kept import scan_kept
 from cluster.primitives.group.reads import LOOKED_MAX, group_info
+from cluster.primitives.group.retained_settings import scan_kept
 from cluster.primitives.group.rows import decode_group
 from cluster.primitives.objects import object_key, scan_objects
 from cluster.primitives.stream.reads import find_stream

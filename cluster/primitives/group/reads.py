@@ -6,10 +6,10 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, cast
 
 from cluster.levels import FIRST
-from cluster.primitives.group import letters
+from cluster.primitives.group import dead_letters as letters
 from cluster.primitives.group import rows as rows
-from cluster.primitives.group.kept import find_kept
 from cluster.primitives.group.members import find_member, scan_members
+from cluster.primitives.group.retained_settings import find_kept
 from cluster.primitives.group.rows import Group, decode_group
 from cluster.primitives.group.take import DELIVERY
 from cluster.primitives.objects import name_of_id, object_key, read_object
@@ -53,7 +53,7 @@ Delivered: TypeAlias = tuple[int, int, int, Headers, bytes, int, int | None]
 """A record as in `stream.reads`, token, lane"""
 
 
-class _Found(NamedTuple):
+class _StreamAndGroup(NamedTuple):
     stream: Stream
     group: Group
     prefix: bytes
@@ -203,7 +203,7 @@ def _describe(
     return 0, group.mode, settings, group.cursor, group.pending - gone, lag, consumers
 
 
-def _lag(txn: ReadTransaction, found: _Found) -> int:
+def _lag(txn: ReadTransaction, found: _StreamAndGroup) -> int:
     """The records after the cursor and the parked ones, including parked ones that are trimmed."""
     stream, group, prefix = found
     lag = group.parked
@@ -218,7 +218,7 @@ def _lag(txn: ReadTransaction, found: _Found) -> int:
     return lag + count_from(txn, stream, following)
 
 
-def _trimmed(txn: ReadTransaction, found: _Found) -> tuple[dict[bytes, int], int]:
+def _trimmed(txn: ReadTransaction, found: _StreamAndGroup) -> tuple[dict[bytes, int], int]:
     """Counts that include trimmed records: entries by consumer, and parked records.
 
     If there are very many, some stay in the reported counts until the group's next commands remove
@@ -239,7 +239,9 @@ def _trimmed(txn: ReadTransaction, found: _Found) -> tuple[dict[bytes, int], int
     return gone, parked
 
 
-def _find(txn: ReadTransaction, names: tuple[bytes, bytes, bytes], stamp_ms: int) -> _Found | None:
+def _find(
+    txn: ReadTransaction, names: tuple[bytes, bytes, bytes], stamp_ms: int
+) -> _StreamAndGroup | None:
     namespace, stream_name_, name = names
     stream = find_stream(txn, namespace, stream_name_, stamp_ms)
     if stream is None:
@@ -248,4 +250,4 @@ def _find(txn: ReadTransaction, names: tuple[bytes, bytes, bytes], stamp_ms: int
     group = read_object(txn, full, decode_group)
     if group is None:
         return None
-    return _Found(stream, group, rows.group_prefix(stream.stream_id, group.group_id))
+    return _StreamAndGroup(stream, group, rows.group_prefix(stream.stream_id, group.group_id))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.group import letters
+from cluster.primitives.group import dead_letters
 from cluster.primitives.group.lease import renew_lease
 from cluster.primitives.group.rows import DUE, EXCLUSIVE, FIRST_TOKEN, LEASED
 from cluster.primitives.group.work import find_group, open_group
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.group.layouts import Report, SetRetriesCommand, SettleCommand
     from cluster.primitives.group.rows import Entry
-    from cluster.primitives.group.work import GroupWork
+    from cluster.primitives.group.work import GroupUpdate
     from cluster.primitives.stream.rows import Id
     from cluster.state.commands import Result
 
@@ -57,7 +57,7 @@ def set_retries(context: Context, command: SetRetriesCommand) -> Result:
     return (0,)
 
 
-def _apply(work: GroupWork, consumer: bytes, report: Report) -> bool:
+def _apply(work: GroupUpdate, consumer: bytes, report: Report) -> bool:
     """Applies one report; false if it is lost. What no longer exists is not lost."""
     ms, sequence, token, outcome, for_ms = report
     of = (ms, sequence)
@@ -83,7 +83,7 @@ def _apply(work: GroupWork, consumer: bytes, report: Report) -> bool:
     return token == entry.deliveries and _change(work, of, entry, report)
 
 
-def _change(work: GroupWork, of: Id, entry: Entry, report: Report) -> bool:
+def _change(work: GroupUpdate, of: Id, entry: Entry, report: Report) -> bool:
     """Applies an outcome that leaves the record to the group."""
     _, _, _, outcome, ms = report
     if work.is_gone(of):
@@ -102,7 +102,7 @@ def _change(work: GroupWork, of: Id, entry: Entry, report: Report) -> bool:
     return True
 
 
-def _hold(work: GroupWork, of: Id, entry: Entry, ms: int | None) -> bool:
+def _hold(work: GroupUpdate, of: Id, entry: Entry, ms: int | None) -> bool:
     """Sets the end of a lease. One that has ended begins again, unless the record waits for
     something else, or another consumer has its lane."""
     if entry.state != LEASED:
@@ -117,8 +117,8 @@ def _hold(work: GroupWork, of: Id, entry: Entry, ms: int | None) -> bool:
     return True
 
 
-def _forget_letter(work: GroupWork, of: Id, token: int) -> None:
+def _forget_letter(work: GroupUpdate, of: Id, token: int) -> None:
     """A record that was done after all is no dead letter."""
-    letter = letters.find(work.context.txn, work.group, of)
+    letter = dead_letters.find(work.context.txn, work.group, of)
     if letter is not None and token == letter.deliveries:
-        letters.forget(work.context, work.group, of)
+        dead_letters.forget(work.context, work.group, of)

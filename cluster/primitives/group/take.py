@@ -29,10 +29,10 @@ from cluster.primitives.group.rows import (
     NO_SLOT,
     Entry,
 )
-from cluster.primitives.group.work import DEAD_LETTERS_MAX, GroupWork
-from cluster.primitives.stream.pages import Room
+from cluster.primitives.group.work import DEAD_LETTERS_MAX, GroupUpdate
+from cluster.primitives.stream.pages import PageBudget
 from cluster.primitives.stream.reads import PAGE_BYTES_MAX
-from cluster.primitives.stream.rows import Head, Id, get_head, is_before, pack_id
+from cluster.primitives.stream.rows import Id, RecordHeader, get_head, is_before, pack_id
 from flo.wire.messages.outcomes import Retries
 
 PARKED_MAX = 1_000
@@ -52,13 +52,14 @@ DELIVERY: Final = Struct(">QQII")
 _pack_delivery: Final = DELIVERY.pack
 
 
-def take_range(work: GroupWork, consumer: bytes, limit: int, max_bytes: int) -> bytes:
+def take_range(work: GroupUpdate, consumer: bytes, limit: int, max_bytes: int) -> bytes:
     """The usual read: leases the records after the cursor in one step, and returns the packed
-    deliveries. Empty, with nothing changed, if only a `Choice` can tell what to deliver."""
+    deliveries. Empty, with nothing changed, if only a `DeliverySelection` can tell what to
+    deliver."""
     group, context = work.group, work.context
     if group.mode == KEY_SHARED or group.may_lead or group.due or context.level < 5:
         return b""
-    room = Room(work.opened.stream_name, max_bytes, PAGE_BYTES_MAX)
+    room = PageBudget(work.opened.stream_name, max_bytes, PAGE_BYTES_MAX)
     heads = _following(work, limit, room)
     if not heads:
         return b""
@@ -70,9 +71,9 @@ def take_range(work: GroupWork, consumer: bytes, limit: int, max_bytes: int) -> 
     return b"".join([_pack_delivery(ms, sequence, FIRST_TOKEN, lane) for ms, sequence in ids])
 
 
-def _following(work: GroupWork, limit: int, room: Room) -> list[Head]:
+def _following(work: GroupUpdate, limit: int, room: PageBudget) -> list[RecordHeader]:
     """The records after the cursor that fit in an answer; none if one is too large for any."""
-    heads: list[Head] = []
+    heads: list[RecordHeader] = []
     after = work.group.cursor
     while len(heads) < limit:
         more = work.opened.ahead.several(work.context.txn, after, limit - len(heads))
@@ -91,18 +92,18 @@ def _following(work: GroupWork, limit: int, room: Room) -> list[Head]:
     return heads
 
 
-class Taken:
+class SelectedRecord:
     """A record that is about to be delivered, with its entry if it was delivered before."""
 
     __slots__ = ("entry", "head", "slot")
 
-    def __init__(self, head: Head, slot: int, entry: Entry | None) -> None:
+    def __init__(self, head: RecordHeader, slot: int, entry: Entry | None) -> None:
         self.head = head
         self.slot = slot
         self.entry = entry
 
 
-class Choice:
+class DeliverySelection:
     """The records that one read or claim delivers to a consumer. `deliver` makes all changes."""
 
     __slots__ = (
@@ -120,18 +121,18 @@ class Choice:
         "taken",
     )
 
-    def __init__(self, work: GroupWork, consumer: bytes, limit: int, max_bytes: int) -> None:
+    def __init__(self, work: GroupUpdate, consumer: bytes, limit: int, max_bytes: int) -> None:
         self.consumer = consumer
-        self._room = Room(work.opened.stream_name, max_bytes, PAGE_BYTES_MAX)
-        self.taken: list[Taken] = []
+        self._room = PageBudget(work.opened.stream_name, max_bytes, PAGE_BYTES_MAX)
+        self.taken: list[SelectedRecord] = []
         self._work = work
         self._limit = limit
         self._spent: list[tuple[Id, Entry]] = []
-        self._unfit: list[Taken] = []
+        self._unfit: list[SelectedRecord] = []
         self._parked: list[tuple[Id, int]] = []
         self._gone: list[tuple[Id, int, Entry | None]] = []
         """Deleted records that the group still knows: id, slot, and entry unless it is parked."""
-        self._cursor: Head | None = None
+        self._cursor: RecordHeader | None = None
         self._moved: set[int] | None = None
         """Slots that a claim takes over from another consumer."""
         self._idle: dict[int, list[Id]] | None = None
@@ -256,7 +257,7 @@ class Choice:
             group.cursor_ordinal = self._cursor.ordinal + 1
         return b"".join(packed)
 
-    def _lease(self, taken: Taken) -> bytes:
+    def _lease(self, taken: SelectedRecord) -> bytes:
         """Leases a record; returns the delivery as it is in a result."""
         work, head, slot, before = self._work, taken.head, taken.slot, taken.entry
         if before is None and not is_before(work.group.cursor, head.id):
@@ -281,7 +282,7 @@ class Choice:
             return None
         return self._refusal(self._unfit[0].head)
 
-    def _refusal(self, head: Head) -> bytes | None:
+    def _refusal(self, head: RecordHeader) -> bytes | None:
         return self._room.refusal(head.id, head.size)
 
     def refuse(self) -> None:
@@ -295,7 +296,7 @@ class Choice:
         assert entry is not None, "it was leased"
         work.give_back(of, entry)
 
-    def _fail(self, taken: Taken) -> None:
+    def _fail(self, taken: SelectedRecord) -> None:
         """Returns a record that is too large for the client."""
         work, of = self._work, taken.head.id
         entry = work.find(of)
@@ -306,20 +307,20 @@ class Choice:
             # Never at once, or this consumer would try it again and again.
             work.pause(of, entry, max(work.pause_ms(of, entry), Retries().first_ms))
 
-    def _is_unfit(self, head: Head) -> bool:
+    def _is_unfit(self, head: RecordHeader) -> bool:
         return self._work.context.level >= 5 and not self._room.fits(head.size)
 
-    def _take(self, head: Head, slot: int, entry: Entry | None) -> bool:
+    def _take(self, head: RecordHeader, slot: int, entry: Entry | None) -> bool:
         if len(self.taken) == self._limit:
             return False
         if self._is_unfit(head):
             if len(self._unfit) == UNFIT_MAX:
                 return False
-            self._unfit.append(Taken(head, slot, entry))
+            self._unfit.append(SelectedRecord(head, slot, entry))
             return True
         if not self._room.take(head.size):
             return False
-        self.taken.append(Taken(head, slot, entry))
+        self.taken.append(SelectedRecord(head, slot, entry))
         return True
 
     def _may_park(self) -> bool:

@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.group import letters
+from cluster.primitives.group import dead_letters
 from cluster.primitives.group import rows as rows
-from cluster.primitives.group.kept import take_kept
+from cluster.primitives.group.cache import CachedGroup, find_opened, group_key
 from cluster.primitives.group.members import FREE_SLOT, Member, Slot, find_slot, write_slot
-from cluster.primitives.group.opened import Opened, find_opened, group_key
+from cluster.primitives.group.retained_settings import take_kept
 from cluster.primitives.group.rows import (
     DEAD,
     DELAYED,
@@ -38,8 +38,8 @@ from cluster.primitives.stream.commands import add_records, open_stream
 from cluster.primitives.stream.keys import live_stream
 from cluster.primitives.stream.rows import (
     STREAM_KIND,
-    Head,
     Id,
+    RecordHeader,
     Stream,
     encode_headers,
     get_record,
@@ -68,7 +68,7 @@ TRIMMED_MAX = 256
 _DEAD_LETTER_SUFFIX: Final = b".dlq"
 
 
-class GroupWork:
+class GroupUpdate:
     """A group that is being changed. Call `finish` last, even if nothing has changed."""
 
     __slots__ = (
@@ -88,7 +88,7 @@ class GroupWork:
         "stream",
     )
 
-    def __init__(self, context: Context, opened: Opened) -> None:
+    def __init__(self, context: Context, opened: CachedGroup) -> None:
         self.context = context
         self.opened = opened
         self.group = opened.group
@@ -261,7 +261,7 @@ class GroupWork:
         """Whether the record of an entry is trimmed or deleted."""
         return is_gone(self.context.txn, self.stream, of)
 
-    def lease(self, head: Head, consumer: bytes, slot: int, before: Entry | None) -> int:
+    def lease(self, head: RecordHeader, consumer: bytes, slot: int, before: Entry | None) -> int:
         """Delivers a record: for the first time, or again if it has an entry. Returns the token of
         the delivery."""
         if before is None:
@@ -281,7 +281,7 @@ class GroupWork:
         context, group = self.context, self.group
         if group.letters:
             for of in ids:
-                letters.forget_any(context, group, of)
+                dead_letters.forget_any(context, group, of)
         entry = Entry(LEASED, 0, FIRST_TOKEN, 0, slot=slot, consumer=consumer, excused=0)
         self._begin(entry, self.timeout_ms)
         context.fresh_entries.add(context, self.prefix, ids, entry)
@@ -320,7 +320,7 @@ class GroupWork:
 
     def hold_fresh(self, of: Id, ms: int) -> bool:
         """Like `hold` for a lease, without a look at its rows; false unless the entry is in
-        `FreshEntries` and its record is still there."""
+        `UnwrittenEntries` and its record is still there."""
         context = self.context
         entry = context.fresh_entries.get(self.prefix, of)
         if entry is None or is_gone(context.txn, self.stream, of):
@@ -331,7 +331,7 @@ class GroupWork:
         return True
 
     def drop_fresh(self, ids: Sequence[Id]) -> list[int]:
-        """Like `drop` for the entries that are in `FreshEntries`, without a look at any row.
+        """Like `drop` for the entries that are in `UnwrittenEntries`, without a look at any row.
         Returns the places of the other ids."""
         others: list[int] = []
         last: Entry | None = None
@@ -412,7 +412,7 @@ class GroupWork:
         if self._can_copy:
             self._copy(of, entry)
         if self.context.level >= 5:
-            letters.add(self.context, self.group, of, entry)
+            dead_letters.add(self.context, self.group, of, entry)
 
     def _copy(self, of: Id, entry: Entry) -> None:
         """Appends the record to the dead letter stream, with headers that tell its origin."""
@@ -454,7 +454,7 @@ class GroupWork:
             parked.append((key, slot))
         for key, slot in parked:
             self.unpark(key, slot)
-        forgotten = letters.forget_trimmed(self.context, group, first, TRIMMED_MAX)
+        forgotten = dead_letters.forget_trimmed(self.context, group, first, TRIMMED_MAX)
         if max(len(parked), forgotten) < TRIMMED_MAX:
             group.swept_ms, group.swept_sequence = first
         else:
@@ -549,7 +549,9 @@ class GroupWork:
         return 0
 
 
-def find_group(context: Context, namespace: bytes, stream: bytes, name: bytes) -> GroupWork | None:
+def find_group(
+    context: Context, namespace: bytes, stream: bytes, name: bytes
+) -> GroupUpdate | None:
     """Opens a group for changes; None when the group or its stream does not exist. A group of a
     stream that was made again is there, with its settings."""
     full = object_key(STREAM_KIND, namespace, stream)
@@ -563,7 +565,7 @@ def find_group(context: Context, namespace: bytes, stream: bytes, name: bytes) -
     return None if kept is None else _create(context, full, found, name, kept)
 
 
-def open_group(context: Context, namespace: bytes, stream: bytes, name: bytes) -> GroupWork:
+def open_group(context: Context, namespace: bytes, stream: bytes, name: bytes) -> GroupUpdate:
     """Opens a group for changes; creates it and its stream if needed."""
     full = object_key(STREAM_KIND, namespace, stream)
     found = live_stream(context, full) or open_stream(context, full)
@@ -575,11 +577,11 @@ def open_group(context: Context, namespace: bytes, stream: bytes, name: bytes) -
 
 def _create(
     context: Context, full: bytes, stream: Stream, name: bytes, kept: Group | None
-) -> GroupWork:
+) -> GroupUpdate:
     group = kept or Group(0, 0)
     group.group_id, group.stream_id = context.new_id(), stream.stream_id
     context.groups.create(context.txn, group_key(stream, name), group)
-    work = GroupWork(context, Opened(full, stream, name, group))
+    work = GroupUpdate(context, CachedGroup(full, stream, name, group))
     work.is_new, work.is_kept = True, kept is not None
     rows.put_group_name(context.txn, work.prefix, name)
     stream.groups += 1
@@ -587,7 +589,7 @@ def _create(
     return work
 
 
-def group_of_prefix(context: Context, prefix: bytes) -> GroupWork | None:
+def group_of_prefix(context: Context, prefix: bytes) -> GroupUpdate | None:
     """The group with this key prefix, for timers; None when it or its stream was deleted."""
     stream_id, _ = rows.split_prefix(prefix)
     full = name_of_id(context.txn, stream_id)
@@ -618,9 +620,9 @@ def entry_due(context: Context, what: bytes) -> None:
     work.finish()
 
 
-def _find(context: Context, full: bytes, stream: Stream, name: bytes) -> GroupWork | None:
+def _find(context: Context, full: bytes, stream: Stream, name: bytes) -> GroupUpdate | None:
     opened = find_opened(context, full, stream, name)
-    return None if opened is None else GroupWork(context, opened)
+    return None if opened is None else GroupUpdate(context, opened)
 
 
 def _readable(name: bytes) -> bytes:

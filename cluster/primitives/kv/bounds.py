@@ -10,7 +10,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING
 
-from cluster.primitives.kv.kept import RING, UNIT_BYTES
+from cluster.primitives.kv.retained_versions import RING, UNIT_BYTES
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 
@@ -30,7 +30,7 @@ _DEFAULT = Struct("<QB")  # bytes, whether all versions here were counted from t
 _BYTES = Struct("<Q")
 
 
-class Bounds:
+class HistoryLimits:
     """The bounds of one partition."""
 
     __slots__ = ("all_counted", "default", "named", "room")

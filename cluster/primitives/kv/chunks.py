@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.levels import CHUNKED_STRINGS
 from cluster.primitives.kv.databases import ID_BYTES
-from cluster.primitives.kv.kept import CHUNKED, STRING
 from cluster.primitives.kv.keyspace import Record
+from cluster.primitives.kv.retained_versions import CHUNKED, STRING
 from cluster.state.checksum import corrupt, seal, unseal
-from cluster.state.rests import NO_RESTS, Rests
 from cluster.state.store import Table
+from cluster.state.yield_points import NO_RESTS, YieldPoints
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -71,7 +71,7 @@ def write(
     context: Context,
     stored: Record | None,
     value: bytes,
-    rests: Rests,
+    rests: YieldPoints,
     *,
     skips_zeros: bool = False,
 ) -> Chunks:
@@ -101,7 +101,7 @@ def split_if_large(context: Context, record: Record) -> None:
         record.kind, record.value = CHUNKED, b""
 
 
-def whole(txn: ReadTransaction, record: Record, rests: Rests = NO_RESTS) -> Record:
+def whole(txn: ReadTransaction, record: Record, rests: YieldPoints = NO_RESTS) -> Record:
     """A chunked string as an ordinary one, and any other record as it is. The result must not stand
     for the stored record in a change, which would leave the chunks behind."""
     if record.kind != CHUNKED:

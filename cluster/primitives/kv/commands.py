@@ -14,17 +14,17 @@ from cluster.levels import BOUNDED
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.chunks import is_collection, length_of, whole
 from cluster.primitives.kv.databases import account
-from cluster.primitives.kv.kept import STRING
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.layouts import IF_ABSENT, IF_PRESENT
 from cluster.primitives.kv.plain import put_plain
+from cluster.primitives.kv.retained_versions import STRING
 from flo.wire.counters import COUNTER_BYTES, is_text, number_of
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from cluster.primitives.kv.kept import Kept
     from cluster.primitives.kv.layouts import DeleteCommand, ExpireCommand, IncrCommand, PutCommand
+    from cluster.primitives.kv.retained_versions import RetainedVersions
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction
 
@@ -257,7 +257,7 @@ def store(
     if old_ms or expires_at_ms:
         context.expiry.move(context.txn, full, old_ms=old_ms, new_ms=expires_at_ms)
     writes = 0 if stored is None else stored.writes
-    kept: Kept | None = None
+    kept: RetainedVersions | None = None
     if context.one_revision:
         context.changed[full] = None
     elif kind:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import REDIS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.flushes import database_of
-from cluster.primitives.kv.kept import STREAM
-from cluster.primitives.kv.traces import Traces
+from cluster.primitives.kv.retained_versions import STREAM
+from cluster.primitives.kv.traces import DeletionTraces
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 
@@ -37,14 +37,14 @@ class _Counts:
         self.expiring = expiring
 
 
-class Ledger:
+class KeyAccounting:
     """Keeps changes of counts and traces until `flush`, which precedes each read of their rows."""
 
     __slots__ = ("_counts", "_traces")
 
     def __init__(self) -> None:
         self._counts: dict[bytes, _Counts] = {}
-        self._traces = Traces()
+        self._traces = DeletionTraces()
 
     def add(self, txn: ReadTransaction, database: bytes, keys: int, expiring: int) -> None:
         counts = self._counts.get(database)

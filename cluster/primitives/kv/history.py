@@ -23,22 +23,9 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.kv.graves import DEAD_KEYS_MAX as DEAD_KEYS_MAX
-from cluster.primitives.kv.graves import DEAD_MS as DEAD_MS
-from cluster.primitives.kv.graves import Graves as Graves
-from cluster.primitives.kv.kept import (
-    COUNTER,
-    NOTHING,
-    RING,
-    UNIT_BYTES,
-    VERSION_BYTES,
-    Kept,
-    excess_of,
-)
-from cluster.primitives.kv.keyspace import Record
-from cluster.primitives.kv.past import (
+from cluster.primitives.kv.history_rows import (
     SLOTS,
-    Head,
+    DeletedKeyHeader,
     earlier_of,
     excess_at,
     forget,
@@ -50,9 +37,22 @@ from cluster.primitives.kv.past import (
     read_version,
     slot_of,
 )
-from cluster.primitives.kv.past import Version as Version
-from cluster.primitives.kv.past import digest_of as digest_of
+from cluster.primitives.kv.history_rows import Version as Version
+from cluster.primitives.kv.history_rows import digest_of as digest_of
+from cluster.primitives.kv.keyspace import Record
+from cluster.primitives.kv.retained_versions import (
+    COUNTER,
+    NOTHING,
+    RING,
+    UNIT_BYTES,
+    VERSION_BYTES,
+    RetainedVersions,
+    excess_of,
+)
 from cluster.primitives.kv.system import is_system
+from cluster.primitives.kv.tombstones import DEAD_KEYS_MAX as DEAD_KEYS_MAX
+from cluster.primitives.kv.tombstones import DEAD_MS as DEAD_MS
+from cluster.primitives.kv.tombstones import Tombstones as Tombstones
 from cluster.state.checksum import seal
 from cluster.state.store import Table
 
@@ -71,7 +71,7 @@ RING_BYTES: Final = RING * UNIT_BYTES
 _HISTORY: Final = Table.HISTORY
 
 
-def keep(context: Context, full: bytes, record: Record) -> Kept | None:
+def keep(context: Context, full: bytes, record: Record) -> RetainedVersions | None:
     """Stores the version that is about to be overwritten, if it may be kept; returns which earlier
     versions the key has then."""
     if is_system(full):
@@ -91,7 +91,7 @@ def keep(context: Context, full: bytes, record: Record) -> Kept | None:
             excess = excess_of(value)
             if kept.nbytes + UNIT_BYTES + excess > limit:
                 return kept
-            kept = Kept(kept.number + 1, kept.excess + excess)
+            kept = RetainedVersions(kept.number + 1, kept.excess + excess)
             if bounds.all_counted and kept == (min(writes, RING), 0):
                 kept = None
     # As `put_version` does, but this runs for every put.
@@ -121,13 +121,13 @@ def bury(context: Context, full: bytes, record: Record, *, expired: bool = False
             kept, held = counted, (counted.number, nbytes if has_value else 0)
     number = context.new_id()
     last = Version(record.version, record.created_ms, value, record.counter)
-    put_head(context.txn, digest, Head(writes, number, last, kept, has_value))
+    put_head(context.txn, digest, DeletedKeyHeader(writes, number, last, kept, has_value))
     context.graves.add(context.txn, number, context.stamp_ms, (digest, writes), held)
     if held is not None and has_value:
         context.graves.empty_oldest(context.txn)
 
 
-def revive(context: Context, full: bytes) -> tuple[int, Kept | None]:
+def revive(context: Context, full: bytes) -> tuple[int, RetainedVersions | None]:
     """Continues the history of a key that is created again; returns its number of writes, 0 if
     unknown, and which earlier versions it has."""
     digest = digest_of(full)
@@ -210,7 +210,7 @@ def count_restored(txn: ReadTransaction, full: bytes, wanted: int) -> int:
     return wanted if all(txn.get(_HISTORY, slot) is not None for slot in slots) else 0
 
 
-def count_earlier(context: Context, full: bytes, writes: int) -> Kept | None:
+def count_earlier(context: Context, full: bytes, writes: int) -> RetainedVersions | None:
     """Counts the versions of a key before its write number `writes`, and deletes those that exceed
     the bound. None: there is none."""
     limit = context.bounds.limit_of(full)
@@ -238,13 +238,13 @@ def scan_earlier(
 
 def _make_room(
     context: Context, digest: bytes, record: Record, limit: int, most: int
-) -> Kept | None:
+) -> RetainedVersions | None:
     """Deletes the oldest versions until the record's own fits beside the others; returns what is
     left. None: the versions are not counted yet, and this entry cannot do it."""
     kept, writes = record.kept, record.writes
     if kept is None:
         if context.bounds.all_counted or writes <= 1:
-            kept = Kept(min(writes - 1, RING), 0)
+            kept = RetainedVersions(min(writes - 1, RING), 0)
         elif context.bounds.room <= 0:
             return None
         else:
@@ -259,10 +259,10 @@ def _make_room(
         if not txn.delete(_HISTORY, key):
             raise missing(key)
         number -= 1
-    return Kept(number, excess)
+    return RetainedVersions(number, excess)
 
 
-def _count(context: Context, digest: bytes, writes: int, limit: int) -> Kept:
+def _count(context: Context, digest: bytes, writes: int, limit: int) -> RetainedVersions:
     """Counts versions from before there was a bound, newest first, and deletes those beyond it."""
     txn, bounds = context.txn, context.bounds
     number = total = 0
@@ -278,4 +278,4 @@ def _count(context: Context, digest: bytes, writes: int, limit: int) -> Kept:
         key = slot_of(digest, write)
         bounds.room -= UNIT_BYTES + excess_at(txn, key)
         txn.delete(_HISTORY, key)
-    return Kept(number, total)
+    return RetainedVersions(number, total)

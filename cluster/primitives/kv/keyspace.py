@@ -17,7 +17,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.flushes import database_of, flushed_at
-from cluster.primitives.kv.kept import (
+from cluster.primitives.kv.retained_versions import (
     COUNTER,
     KIND_AT,
     KIND_MASK,
@@ -35,7 +35,7 @@ from flo.wire.crc import crc32
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from cluster.primitives.kv.kept import Kept
+    from cluster.primitives.kv.retained_versions import RetainedVersions
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 PIECE_BYTES: Final = store.PIECE_BYTES
@@ -74,7 +74,7 @@ class Record:
     created_ms: int
     writes: int
     counter: bool
-    kept: Kept | None
+    kept: RetainedVersions | None
     kind: int
     head: bytes
     flushed: bool
@@ -88,7 +88,7 @@ class Record:
         writes: int = 0,
         *,
         counter: bool = False,
-        kept: Kept | None = None,
+        kept: RetainedVersions | None = None,
         kind: int = 0,
         head: bytes = b"",
         flushed: bool = False,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from cluster.primitives.kv.bounds import NAMED_MAX, Bounds
+from cluster.primitives.kv.bounds import NAMED_MAX, HistoryLimits
 from cluster.primitives.queue.rows import QUEUE_KIND
 from cluster.primitives.stream.rows import STREAM_KIND
 from cluster.state.store import Table
@@ -43,7 +43,7 @@ def list_namespaces(view: View, args: Sequence[object]) -> ReadResult:
     """`(0, default, entries, more)` with `(namespace, history_bytes)`, in byte order after a name.
     `default` counts for all that are not listed; None: 64 versions of any size."""
     after, limit = cast(bytes, args[0]), cast(int, args[1])
-    bounds = Bounds()
+    bounds = HistoryLimits()
     bounds.load(view.txn)
     named = sorted(bounds.named)
     entries: list[tuple[bytes, int | None]] = []

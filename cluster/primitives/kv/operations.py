@@ -8,8 +8,8 @@ from cluster.gate.refusals import NO_SUCH_KEY, refusal_of, reserved
 from cluster.levels import BOUNDED
 from cluster.primitives.kv import commands, documents, json_path, namespaces, queries
 from cluster.primitives.kv import layouts as kv
-from cluster.primitives.kv.kept import COUNTER
 from cluster.primitives.kv.range_operations import RANGE_OPERATIONS
+from cluster.primitives.kv.retained_versions import COUNTER
 from cluster.primitives.operation import Operation
 from cluster.state.fields import (
     ANY_BYTES,
@@ -20,8 +20,8 @@ from cluster.state.fields import (
     U64,
     VALUE,
     Bytes,
-    Each,
     Number,
+    SequenceOf,
 )
 from flo.wire.limits import JSON_PATH_BYTES_MAX, NAMESPACES_MAX
 from flo.wire.messages import core as wire
@@ -342,7 +342,7 @@ KV_OPERATIONS = (
     Operation(
         queries.MGET,
         "read",
-        (ANY_BYTES, Each(ANY_BYTES, 2**32), I64),
+        (ANY_BYTES, SequenceOf(ANY_BYTES, 2**32), I64),
         queries.mget,
         requests=(),
     ),

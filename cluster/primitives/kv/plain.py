@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.flushes import database_of
 from cluster.primitives.kv.history import RING_BYTES, SMALL_BYTES
-from cluster.primitives.kv.kept import RING, WRITES_MAX
+from cluster.primitives.kv.history_rows import SLOTS, digest_of, pack_version
 from cluster.primitives.kv.keyspace import HEADER_BYTES, PIECE_BYTES, pack_body, unpack_record
-from cluster.primitives.kv.past import SLOTS, digest_of, pack_version
+from cluster.primitives.kv.retained_versions import RING, WRITES_MAX
 from cluster.state.checksum import seal
 from cluster.state.store import Table
 from flo.wire.crc import crc32

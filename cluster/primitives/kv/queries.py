@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, cast
 from cluster.primitives.kv.chunks import is_collection, length_of, whole
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history, kv_scan
 from cluster.primitives.kv.documents import json_get
-from cluster.primitives.kv.kept import COUNTER
+from cluster.primitives.kv.retained_versions import COUNTER
 from cluster.state.commands import EMPTY
 from flo.wire.status import Reason
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.kv.past import digest_of
+from cluster.primitives.kv.history_rows import digest_of
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 
@@ -34,7 +34,7 @@ class _Deletion:
         """The unwritten deletions of its row, in order."""
 
 
-class Traces:
+class DeletionTraces:
     """Deletions that are not in their rows yet. A lock or a queue's list is deleted again and
     again, which only replaces a version."""
 

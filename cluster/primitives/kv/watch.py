@@ -45,7 +45,7 @@ _TOO_LOW: Result = (
 )
 
 
-class Place(NamedTuple):
+class WatchCursor(NamedTuple):
     """See above."""
 
     gone: int
@@ -70,9 +70,9 @@ class _Watch(NamedTuple):
     listed: bytes | None
 
 
-def place_in(args: Sequence[object]) -> Place:
+def place_in(args: Sequence[object]) -> WatchCursor:
     """The caller's place, from the arguments of its call."""
-    return Place(*cast("tuple[int, int, int, bytes | None]", tuple(args[5:])))
+    return WatchCursor(*cast("tuple[int, int, int, bytes | None]", tuple(args[5:])))
 
 
 def watch(view: View, args: Sequence[object]) -> Result:
@@ -85,20 +85,20 @@ def watch(view: View, args: Sequence[object]) -> Result:
     last = view.recent.last
     if asked.from_now:
         return EMPTY, (*asked[:4], False, last, last, 0, None)
-    before = Place(*asked[5:])
+    before = WatchCursor(*asked[5:])
     if asked.exact:
-        changes, place = _look_at_key(view, asked, before), Place(last, last, 0, None)
+        changes, place = _look_at_key(view, asked, before), WatchCursor(last, last, 0, None)
         lost = False
     else:
         lost = _has_lost(view, before)
-        changes, place = _look(view, asked, Place(last, last, 0, b"") if lost else before)
+        changes, place = _look(view, asked, WatchCursor(last, last, 0, b"") if lost else before)
     if changes or lost or before.listed is not None or place.listed is not None:
         more = place.listed is not None or place.gone < last
         return 0, lost, more, tuple(place), changes
     return EMPTY, (*asked[:4], False, *place)
 
 
-def _has_lost(view: View, place: Place) -> bool:
+def _has_lost(view: View, place: WatchCursor) -> bool:
     """Whether keys may be gone of which the caller can no longer be told."""
     if place.listed == b"" and not place.since:
         return False  # It knows no keys.
@@ -106,7 +106,7 @@ def _has_lost(view: View, place: Place) -> bool:
     return not view.recent.gone.floor <= place.gone <= view.recent.last
 
 
-def _look_at_key(view: View, asked: _Watch, before: Place) -> list[Change]:
+def _look_at_key(view: View, asked: _Watch, before: WatchCursor) -> list[Change]:
     """The state of a single key, if it may have changed. This needs no place: its version tells."""
     full, recent = asked.namespace + b"\x00" + asked.prefix, view.recent
     record = _find(view, full)
@@ -122,11 +122,11 @@ def _look_at_key(view: View, asked: _Watch, before: Place) -> list[Change]:
     return [] if version is None else [(asked.prefix, version, None)]
 
 
-def _look(view: View, asked: _Watch, place: Place) -> tuple[list[Change], Place]:
+def _look(view: View, asked: _Watch, place: WatchCursor) -> tuple[list[Change], WatchCursor]:
     recent, prefix = view.recent, asked.namespace + b"\x00" + asked.prefix
     if place.listed is None and place.written < recent.written.floor:
         # Begin a pass that finds what was written since.
-        place = Place(place.gone, recent.last, place.written, b"")
+        place = WatchCursor(place.gone, recent.last, place.written, b"")
     elif place.listed == b"":
         # The caller knows no key yet, or this pass has read none.
         gone = place.gone if place.since else recent.last
@@ -139,8 +139,8 @@ def _look(view: View, asked: _Watch, place: Place) -> tuple[list[Change], Place]
 
 
 def _read_recent(
-    view: View, asked: _Watch, place: Place, prefix: bytes
-) -> tuple[list[Change], Place, int]:
+    view: View, asked: _Watch, place: WatchCursor, prefix: bytes
+) -> tuple[list[Change], WatchCursor, int]:
     """The latest changes in their order, the place after them, and the bytes left.
 
     If `written` lies too far back during a pass, it stays. The end of the pass then begins another
@@ -180,7 +180,7 @@ def _read_recent(
 
 
 def _read_on(
-    view: View, asked: _Watch, place: Place, prefix: bytes, room: int
+    view: View, asked: _Watch, place: WatchCursor, prefix: bytes, room: int
 ) -> tuple[list[Change], bytes | None]:
     """Goes on with the pass over all keys: those with a version after `since`, and the last key
     read; None at the end."""

@@ -19,7 +19,7 @@ _KEPT_MAX: Final = 2 * LOADED
 _key_of: Final = attrgetter("key")
 
 
-class Front:
+class ReadyMessageCache:
     """The beginning of a queue in order of delivery.
 
     It must be told of all changes to the rows of QUEUE_READY.

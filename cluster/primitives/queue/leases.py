@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.queue.rows import MESSAGE_TIMER, insert_pending
-from cluster.state.overlay import LateRows, Overlay
+from cluster.state.overlay import DeferredRows, Overlay
 from cluster.state.store import Table
 from cluster.state.timers import insert_timer
 
@@ -24,7 +24,7 @@ UNWRITTEN_MAX: Final = 2048
 """Limit for a partition, as `unstored_bytes` counts a lease only when it is written."""
 
 
-class Leases(LateRows):
+class Leases(DeferredRows):
     """The unwritten leases of a partition."""
 
     __slots__ = ("_by_queue", "_count")

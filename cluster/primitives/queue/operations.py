@@ -16,9 +16,9 @@ from cluster.state.fields import (
     U64,
     VALUE,
     Bytes,
-    Each,
     ListOf,
     Number,
+    SequenceOf,
 )
 from flo.wire.limits import (
     QUEUE_BATCH_ITEMS_MAX,
@@ -167,7 +167,7 @@ def _done(_result: Result) -> WireResult:
 _DELAY = Number(0, TTL_MS_MAX)
 _DEDUP_KEY = Bytes(255, optional=True)
 _ITEM = (VALUE, Number(0, 255), _DELAY, _DEDUP_KEY)
-_SEQUENCES = Each(U64, QUEUE_SEQUENCES_MAX)
+_SEQUENCES = SequenceOf(U64, QUEUE_SEQUENCES_MAX)
 _VISIBILITY = Number(1, 2**32 - 1, optional=True)
 _REPORT = (U64, U32, Number(0, max(Outcome)), Number(0, 2**32 - 1, optional=True))
 _DELIVERY = Number(DELIVERY_LEASE, DELIVERY_CONSUME, optional=True)

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.queue.front import Front
+from cluster.primitives.queue.front import ReadyMessageCache
 from cluster.primitives.queue.messages import DEAD, READY, Body, Message
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.overlay import delete_known
@@ -97,7 +97,7 @@ class Queue:
     """Payload bytes of all messages, and of the dead letters among them."""
     uncounted: int = ALL_UNCOUNTED
     """Both lack the messages up to this sequence number; see `backfill.py`."""
-    front: Front = field(default_factory=Front, repr=False, compare=False)
+    front: ReadyMessageCache = field(default_factory=ReadyMessageCache, repr=False, compare=False)
     """A cache of rows, which is not stored with the record."""
 
     @property

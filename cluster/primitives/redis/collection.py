@@ -6,7 +6,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.databases import ID_BYTES
-from cluster.primitives.kv.kept import CHUNKED, HASH, LIST, SET, STREAM, STRING, ZSET
+from cluster.primitives.kv.retained_versions import CHUNKED, HASH, LIST, SET, STREAM, STRING, ZSET
 from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError
 from cluster.state.checksum import seal, unseal

@@ -10,16 +10,16 @@ from cluster.primitives.kv import chunks, keyspace
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv.chunks import CHUNK_BYTES, WHOLE_BYTES_MAX
 from cluster.primitives.kv.databases import ID_BYTES
-from cluster.primitives.kv.kept import CHUNKED, STRING
+from cluster.primitives.kv.retained_versions import CHUNKED, STRING
 from cluster.primitives.kv.traces import may_have_lived
 from cluster.primitives.redis import replies
-from cluster.primitives.redis.dice import Dice
 from cluster.primitives.redis.limits import LARGE, SMALL, WRITE_COST
 from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchError
+from cluster.primitives.redis.seeded_random import SeededRandom
 from cluster.primitives.redis.topics import count_of, note_growth
 from cluster.primitives.view import ClockBehindError
-from cluster.state.rests import NO_RESTS, PART, Rests
+from cluster.state.yield_points import NO_RESTS, PART, YieldPoints
 from flo.wire.messages.redis import ATOMIC, RESP3, TAG, TAGGED
 
 if TYPE_CHECKING:
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
     from cluster.primitives.context import Context
     from cluster.primitives.kv.keyspace import Record
-    from cluster.primitives.redis.list_search import Search
-    from cluster.primitives.redis.scripting import Scripting
+    from cluster.primitives.redis.lists.search import Search
+    from cluster.primitives.redis.scripts.host import ScriptHost
     from cluster.primitives.view import View
     from cluster.state.store import ReadTransaction
 
@@ -110,7 +110,7 @@ class Database:
         """Grows with every change."""
         self.draw = -1
         """If not negative, the seed of random numbers: a script's effect draws the same twice."""
-        self.scripting: Scripting | None = None
+        self.scripting: ScriptHost | None = None
         """Set where scripts may run, which is never in a log entry."""
         self.searches: dict[bytes, Search] | None = None
         """By the id of a list."""
@@ -406,15 +406,15 @@ class Database:
         self.spend(0, pattern.effort * len(text))
         return pattern.matches(text)
 
-    def dice(self) -> Dice:
+    def dice(self) -> SeededRandom:
         """In a log entry all replicas draw the same."""
         if self.draw >= 0:
-            return Dice(b"%d effect %d" % (self.now_ms, self.draw))
+            return SeededRandom(b"%d effect %d" % (self.now_ms, self.draw))
         number = next(_READS_WITH_DICE) if self.context is None else self.context.new_id()
-        return Dice(b"%d %d" % (self.now_ms, number))
+        return SeededRandom(b"%d %d" % (self.now_ms, number))
 
 
-def _stepping(items: Sequence[_T], rests: Rests) -> Iterator[_T]:
+def _stepping(items: Sequence[_T], rests: YieldPoints) -> Iterator[_T]:
     for item in items:
         rests.step()
         yield item

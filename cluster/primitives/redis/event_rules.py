@@ -21,10 +21,10 @@ from cluster.primitives.kv.notifier import (
     STRINGS,
     ZSETS,
 )
-from cluster.primitives.redis.expiring import UNITS
+from cluster.primitives.redis.keys.expiry import UNITS
 from cluster.primitives.redis.replies import OK
 from cluster.primitives.redis.streams.entries import member_of
-from cluster.primitives.redis.streams.named import Named, stored_stream
+from cluster.primitives.redis.streams.handle import StreamHandle, stored_stream
 from cluster.primitives.redis.streams.reads import consumer_of
 from cluster.primitives.redis.topics import count_of
 
@@ -39,7 +39,7 @@ _NULLS: Final = (b"$-1\r\n", b"_\r\n")
 _STAYS: Final = (True, True)
 
 
-class _Run:
+class _ExecutedCommand:
     """A command that has run without an error. `before` is what its probe has found."""
 
     __slots__ = ("_changed", "_events", "before", "db", "has_changed", "reply", "row", "words")
@@ -85,7 +85,7 @@ class _Run:
         return True
 
 
-_Rule: TypeAlias = "Callable[[_Run], None]"
+_Rule: TypeAlias = "Callable[[_ExecutedCommand], None]"
 
 
 def run_observed(db: Database, row: Command, words: Words, events: Events) -> bytes:
@@ -104,7 +104,7 @@ def run_observed(db: Database, row: Command, words: Words, events: Events) -> by
     rule, probe = RULES.get(row.name), _PROBES.get(row.name)
     if rule is None:
         return function(db, words)
-    run = _Run(db, row, words, events)
+    run = _ExecutedCommand(db, row, words, events)
     if probe is not None:
         run.before = probe(run)
     run.perform(function)
@@ -116,25 +116,25 @@ def run_observed(db: Database, row: Command, words: Words, events: Events) -> by
 # --- keys and strings ---
 
 
-def _event(kind: int, name: bytes, at: int, run: _Run) -> None:
+def _event(kind: int, name: bytes, at: int, run: _ExecutedCommand) -> None:
     """One event for the key in word `at`, and `del` if nothing is left of it."""
     run.tell(kind, name, run.words[at])
     run.tell_if_gone(run.words[at])
 
 
-def _stored(kind: int, name: bytes, at: int, run: _Run) -> None:
+def _stored(kind: int, name: bytes, at: int, run: _ExecutedCommand) -> None:
     """The result replaces key number `at`; an empty one deletes it."""
     key = run.row.keys_in(run.words)[at]
     if not run.tell_if_gone(key):
         run.tell(kind, name, key)
 
 
-def _del(run: _Run) -> None:
+def _del(run: _ExecutedCommand) -> None:
     for key in run.row.keys_in(run.words):
         run.tell_if_gone(key)
 
 
-def _set(run: _Run) -> None:
+def _set(run: _ExecutedCommand) -> None:
     key, options = run.words[1], [word.upper() for word in run.words[3:]]
     if b"GET" not in options:
         is_set = run.reply == OK
@@ -152,35 +152,35 @@ def _set(run: _Run) -> None:
         run.tell(EXPIRED, b"expired", key)
 
 
-def _setex(run: _Run) -> None:
+def _setex(run: _ExecutedCommand) -> None:
     run.tell(STRINGS, b"set", run.words[1])
     run.tell(GENERIC, b"expire", run.words[1])
 
 
-def _mset(run: _Run) -> None:
+def _mset(run: _ExecutedCommand) -> None:
     for key in run.words[1::2]:
         run.tell(STRINGS, b"set", key)
 
 
-def _expire(run: _Run) -> None:
+def _expire(run: _ExecutedCommand) -> None:
     """Also GETEX."""
     if not run.tell_if_gone(run.words[1]):
         persists = run.words[-1].upper() == b"PERSIST"
         run.tell(GENERIC, b"persist" if persists else b"expire", run.words[1])
 
 
-def _rename(run: _Run) -> None:
+def _rename(run: _ExecutedCommand) -> None:
     run.tell_new(run.words[2])
     run.tell(GENERIC, b"rename_from", run.words[1])
     run.tell(GENERIC, b"rename_to", run.words[2])
 
 
-def _copy(run: _Run) -> None:
+def _copy(run: _ExecutedCommand) -> None:
     run.tell_new(run.words[2])
     run.tell(GENERIC, b"copy_to", run.words[2])
 
 
-def _bitfield(run: _Run) -> None:
+def _bitfield(run: _ExecutedCommand) -> None:
     """If all its changes have failed, it has only made or lengthened the key."""
     changes = sum([word.upper() in (b"SET", b"INCRBY") for word in run.words[2:]])
     if changes > sum([run.reply.count(null) for null in _NULLS]):
@@ -199,7 +199,7 @@ def _key_in(reply: bytes) -> bytes:
     return reply[end + 2 : end + 2 + int(reply[start:end])]
 
 
-def _popped(kind: int, name: bytes, run: _Run) -> None:
+def _popped(kind: int, name: bytes, run: _ExecutedCommand) -> None:
     """Of several keys, the reply names one."""
     key = _key_in(run.reply)
     run.tell(kind, name, key)
@@ -214,33 +214,33 @@ _POPS: Final = {
 }
 
 
-def _mpop(at: int, run: _Run) -> None:
+def _mpop(at: int, run: _ExecutedCommand) -> None:
     """Word `at` is the number of keys."""
     kind, name = _POPS[run.words[at + 1 + int(run.words[at])].upper()]
     _popped(kind, name, run)
 
 
-def _move(run: _Run) -> None:
+def _move(run: _ExecutedCommand) -> None:
     words = run.words
     taken, given = (words[3].upper(), words[4].upper()) if len(words) > 4 else (b"RIGHT", b"LEFT")
     run.tell(LISTS, b"lpush" if given == b"LEFT" else b"rpush", words[2])
     _event(LISTS, _POPS[taken][1], 1, run)
 
 
-def _size_of_target(run: _Run) -> list[int]:
+def _size_of_target(run: _ExecutedCommand) -> list[int]:
     db = run.db
     db.settle()
     record = keyspace.get(db.txn, db.prefix + run.words[2])
     return [] if record is None else [record.version, count_of(record.head)]
 
 
-def _smove(run: _Run) -> None:
+def _smove(run: _ExecutedCommand) -> None:
     _event(SETS, b"srem", 1, run)
     if _size_of_target(run) != run.before:
         run.tell(SETS, b"sadd", run.words[2])
 
 
-def _zadd(run: _Run) -> None:
+def _zadd(run: _ExecutedCommand) -> None:
     """Only with `INCR` is the reply no integer."""
     run.tell(ZSETS, b"zadd" if run.reply.startswith(b":") else b"zincr", run.words[1])
 
@@ -248,12 +248,12 @@ def _zadd(run: _Run) -> None:
 # --- streams ---
 
 
-def _length(run: _Run) -> list[int]:
+def _length(run: _ExecutedCommand) -> list[int]:
     stream = stored_stream(run.db, run.words[1])
     return [0 if stream is None else stream.count]
 
 
-def _xadd(run: _Run) -> None:
+def _xadd(run: _ExecutedCommand) -> None:
     key = run.words[1]
     before = 0 if run.change_of(key) == (False, True) else run.before[0]
     run.tell(STREAMS, b"xadd", key)
@@ -261,21 +261,21 @@ def _xadd(run: _Run) -> None:
         run.tell(STREAMS, b"xtrim", key)
 
 
-def _consumers(run: _Run) -> list[int]:
+def _consumers(run: _ExecutedCommand) -> list[int]:
     """For each key, 1 if the group has the command's consumer."""
     words = run.words
     found: list[int] = []
     group, consumer = consumer_of(words) if run.row.name == "xreadgroup" else (words[2], words[3])
     for key in run.row.keys_in(words):
         stream = stored_stream(run.db, key)
-        named = None if stream is None else Named(run.db, key, stream)
+        named = None if stream is None else StreamHandle(run.db, key, stream)
         its = None if named is None else named.group(group)
         member = None if named is None or its is None else member_of(named, its, consumer)
         found.append(0 if member is None else 1)
     return found
 
 
-def _joined(run: _Run) -> None:
+def _joined(run: _ExecutedCommand) -> None:
     keys = zip(run.row.keys_in(run.words), run.before, _consumers(run), strict=True)
     for key in dict.fromkeys([key for key, was, is_there in keys if is_there > was]):
         run.tell(STREAMS, b"xgroup-createconsumer", key)
@@ -343,7 +343,7 @@ RULES: Final[dict[str, _Rule]] = {
     **_rules(_joined, "xreadgroup xclaim xautoclaim"),
 }
 """By name. Except for SET, a rule runs only if its command has changed anything."""
-_PROBES: Final[dict[str, Callable[[_Run], list[int]]]] = {
+_PROBES: Final[dict[str, Callable[[_ExecutedCommand], list[int]]]] = {
     "smove": _size_of_target,
     "xadd": _length,
     "xreadgroup": _consumers,

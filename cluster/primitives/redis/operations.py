@@ -11,15 +11,15 @@ from cluster.primitives.operation import Operation
 from cluster.primitives.redis import running, waits
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.replies import TooMuchError
-from cluster.primitives.redis.rounds import EFFECTS, apply_effects
-from cluster.primitives.redis.script_calls import ScriptCalls
-from cluster.primitives.redis.stopwatch import SECONDS, Stopwatch
+from cluster.primitives.redis.scripts.calls import ScriptCalls
+from cluster.primitives.redis.scripts.rounds import EFFECTS, apply_effects
+from cluster.primitives.redis.scripts.stopwatch import SECONDS, Stopwatch
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.transaction.commands import keep_history
 from cluster.state.commands import REPLIES
 from cluster.state.fields import NAME, U64, VALUE, ListOf, Number
 from cluster.state.overlay import Overlay
-from cluster.state.rests import Rests
+from cluster.state.yield_points import YieldPoints
 from flo.wire.messages.redis import (
     ATOMIC,
     COMMANDS_MAX,
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.operation import Arguments
     from cluster.primitives.redis.command import Words
-    from cluster.primitives.redis.rounds import WriteCommand
+    from cluster.primitives.redis.scripts.rounds import WriteCommand
     from cluster.primitives.view import Result as ReadResult
     from cluster.primitives.view import View
     from cluster.state.commands import Result
@@ -65,7 +65,7 @@ def _read(view: View, args: Sequence[object]) -> ReadResult:
         db.may_be_flushed = flushed_at(view.txn, db.prefix) >= 0
     if flags & SCRIPTED:
         watch = Stopwatch(SECONDS, view.rests.offer, view.rests.meter)
-        db.rests = Rests(watch.rest, watch.meter)
+        db.rests = YieldPoints(watch.rest, watch.meter)
         db.scripting = ScriptCalls(watch, db.limits, view.partition, view.partition_count)
     if not db.is_atomic:
         return running.run_pipeline(db, commands)

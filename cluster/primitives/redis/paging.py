@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.redis.listing import PAGE_BYTES_MAX, PAGE_WORK_MAX
+from cluster.primitives.redis.keys.listing import PAGE_BYTES_MAX, PAGE_WORK_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,7 +11,7 @@ from cluster.primitives.redis.replies import CommandError, TooMuchError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.state.commands import REPLIES
 from cluster.state.packing import unpack, unpack_arrays
-from cluster.state.rests import NO_RESTS, Rests
+from cluster.state.yield_points import NO_RESTS, YieldPoints
 from flo.wire.messages.redis import DATABASES, LARGE_COMMANDS_MAX, TAG
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason
@@ -130,7 +130,7 @@ def undone(excess: TooMuchError) -> Result:
 
 
 def decode(
-    packed: bytes, most: int = LARGE_COMMANDS_MAX, rests: Rests = NO_RESTS
+    packed: bytes, most: int = LARGE_COMMANDS_MAX, rests: YieldPoints = NO_RESTS
 ) -> tuple[Words, ...] | None:
     """None for anything else than commands: Flo's own clients may send any bytes."""
     is_long = len(packed) > _LONG_BYTES

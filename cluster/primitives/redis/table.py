@@ -4,25 +4,25 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.redis.bitmaps import BITMAP_COMMANDS
 from cluster.primitives.redis.event_setting import EVENT_INTERNALS
-from cluster.primitives.redis.expiring import EXPIRY_COMMANDS
-from cluster.primitives.redis.geo import GEO_COMMANDS
-from cluster.primitives.redis.geo_search import GEO_SEARCHES
-from cluster.primitives.redis.hashes import HASH_COMMANDS
-from cluster.primitives.redis.hll import HLL_COMMANDS
-from cluster.primitives.redis.keys import KEY_COMMANDS, WATCH
-from cluster.primitives.redis.listing import INTERNAL_COMMANDS, LISTING_COMMANDS
-from cluster.primitives.redis.lists import LIST_COMMANDS
-from cluster.primitives.redis.pops import LIST_POPS, ZSET_POPS
-from cluster.primitives.redis.scripts import SCRIPT_COMMANDS, SCRIPT_INTERNALS
-from cluster.primitives.redis.sets import SET_COMMANDS
-from cluster.primitives.redis.sorting import SORT_COMMANDS
+from cluster.primitives.redis.geo.commands import GEO_COMMANDS
+from cluster.primitives.redis.geo.search import GEO_SEARCHES
+from cluster.primitives.redis.hashes.commands import HASH_COMMANDS
+from cluster.primitives.redis.hll.commands import HLL_COMMANDS
+from cluster.primitives.redis.keys.commands import KEY_COMMANDS, WATCH
+from cluster.primitives.redis.keys.expiry import EXPIRY_COMMANDS
+from cluster.primitives.redis.keys.listing import INTERNAL_COMMANDS, LISTING_COMMANDS
+from cluster.primitives.redis.keys.sorting import SORT_COMMANDS
+from cluster.primitives.redis.lists.commands import LIST_COMMANDS
+from cluster.primitives.redis.lists.pops import LIST_POPS, ZSET_POPS
+from cluster.primitives.redis.scripts.commands import SCRIPT_COMMANDS, SCRIPT_INTERNALS
+from cluster.primitives.redis.sets.commands import SET_COMMANDS
 from cluster.primitives.redis.streams.table import STREAM_COMMANDS, STREAM_INTERNALS
-from cluster.primitives.redis.strings import STRING_COMMANDS
-from cluster.primitives.redis.zset_algebra import ZSET_ALGEBRA
-from cluster.primitives.redis.zset_reads import ZSET_READS
-from cluster.primitives.redis.zset_writes import ZSET_WRITES
+from cluster.primitives.redis.strings.bitmaps import BITMAP_COMMANDS
+from cluster.primitives.redis.strings.commands import STRING_COMMANDS
+from cluster.primitives.redis.zsets.algebra import ZSET_ALGEBRA
+from cluster.primitives.redis.zsets.reads import ZSET_READS
+from cluster.primitives.redis.zsets.writes import ZSET_WRITES
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.databases import ID_BYTES
-from cluster.primitives.kv.kept import LIST, STREAM, ZSET
-from cluster.primitives.kv.past import digest_of
+from cluster.primitives.kv.history_rows import digest_of
+from cluster.primitives.kv.retained_versions import LIST, STREAM, ZSET
 from cluster.primitives.redis.replies import decimal
 from cluster.primitives.stream.rows import upset_topic_of
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from cluster.levels import LARGE_REDIS, SCRIPTS
 from cluster.primitives.kv import keyspace
-from cluster.primitives.kv.kept import LIST, STREAM
+from cluster.primitives.kv.retained_versions import LIST, STREAM
 from cluster.primitives.redis import running
 from cluster.primitives.redis.command import Wait
 from cluster.primitives.redis.database import Database, prefix_of
@@ -47,12 +47,12 @@ _ANNOUNCED_BYTES_MAX: Final = 1 << 20
 KNOWN_MAX: Final = 2048
 _KNOWN_BYTES_MAX: Final = 512
 _KNOWN_KEYS_MAX: Final = 16
-_known: Final[dict[tuple[bytes, int, bytes], Blocking]] = {}
+_known: Final[dict[tuple[bytes, int, bytes], BlockingRequest]] = {}
 """The latest short requests. Each is looked at several times on its way, and a worker sends the
 same one again and again."""
 
 
-class Blocking:
+class BlockingRequest:
     """What follows from the bytes of a blocking request alone."""
 
     __slots__ = ("_topics", "commands", "full_keys", "row", "wait")
@@ -75,13 +75,13 @@ class Blocking:
         return self._topics
 
 
-def blocking_of(namespace: bytes, flags: int, packed: bytes) -> Blocking:
+def blocking_of(namespace: bytes, flags: int, packed: bytes) -> BlockingRequest:
     if len(packed) > _KNOWN_BYTES_MAX:
-        return Blocking(namespace, flags, packed)
+        return BlockingRequest(namespace, flags, packed)
     request = (namespace, flags, packed)
     blocking = _known.get(request)
     if blocking is None:
-        blocking = Blocking(namespace, flags, packed)
+        blocking = BlockingRequest(namespace, flags, packed)
         if len(_known) >= KNOWN_MAX:
             _known.clear()
         if len(blocking.full_keys) <= _KNOWN_KEYS_MAX:
@@ -119,7 +119,7 @@ def take(context: Context, command: TakeCommand) -> Result:
     return 0, REPLIES, replies
 
 
-def _run(db: Database, blocking: Blocking, level: int) -> bytes:
+def _run(db: Database, blocking: BlockingRequest, level: int) -> bytes:
     row, words = blocking.row, blocking.commands[0]
     if row is None or row.level > level:
         return running.run(db, words)
@@ -129,7 +129,7 @@ def _run(db: Database, blocking: Blocking, level: int) -> bytes:
         return error(str(failure))
 
 
-def _run_narrowed(db: Database, blocking: Blocking) -> bytes:
+def _run_narrowed(db: Database, blocking: BlockingRequest) -> bytes:
     """Runs the command without its keys of another type."""
     wait = blocking.wait
     narrow = wait.narrow
@@ -211,7 +211,7 @@ def pushed_to(command: Sequence[object]) -> Topics:
     return tuple([start + words[1] for words in commands if len(words) > 2 and words[0] in _PUSHES])
 
 
-def _blocking_in(args: Sequence[object]) -> Blocking:
+def _blocking_in(args: Sequence[object]) -> BlockingRequest:
     fields: Sequence[Any] = args  # Casts would be calls.
     return blocking_of(fields[0], fields[1], fields[2])
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import lanes, rows, steps
+from cluster.primitives.runs import flow_control, rows, steps
 from cluster.primitives.runs.moves import (
     FAVOURED_LINES_MAX,
     enlist,
@@ -65,7 +65,7 @@ def _enter(context: Context, run: Run, reason: bytes) -> None:
 def unblock(context: Context, run: Run, worker: bytes = b"") -> None:
     """Makes a blocked run ready: at first only for `worker`, if one is named."""
     if run.gate not in (0, INSIDE):
-        lanes.advance(context, run)
+        flow_control.advance(context, run)
         return
     function = move(context, run, READY)
     if worker and len(function.lines) < FAVOURED_LINES_MAX:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import lanes, options, rows, stopping
+from cluster.primitives.runs import flow_control, options, rows, stopping
 from cluster.primitives.runs.announcing import announce_removal
 from cluster.primitives.runs.ending import answer_callers, count_failure, finish
 from cluster.primitives.runs.functions import function_key
@@ -64,7 +64,7 @@ def run_due(context: Context, key: bytes) -> None:
             if run.gate in (0, INSIDE):
                 move(context, run, READY)
             elif run.due_ms:
-                lanes.advance(context, run)
+                flow_control.advance(context, run)
         elif run.state == READY and 0 < run.due_ms <= now_ms:
             _open_to_all(context, run)
     save(context, run, is_news=before != (run.state, run.order))
@@ -115,7 +115,7 @@ def _take_back(context: Context, run: Run) -> None:
         move(context, run, READY)
     else:
         finish(context, run, TIMED_OUT if stop is None else stop.state, error)
-    lanes.step_aside(context, run)
+    flow_control.step_aside(context, run)
 
 
 def _has_lost_too_many(context: Context, run: Run) -> bool:

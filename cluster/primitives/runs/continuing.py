@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import lanes, listens, rows, steps
+from cluster.primitives.runs import event_listeners, flow_control, rows, steps
 from cluster.primitives.runs.moves import function_of, move, note
 from cluster.primitives.runs.record import PACED, READY, Run
 from flo.wire.messages.run import bytes_of_origin
@@ -30,15 +30,15 @@ def continue_as_new(context: Context, run: Run, data: bytes) -> None:
     run.suspect = False
     note(context, run, b"continued")
     if run.listens:
-        listens.remove_cancellers(txn, run)
-    listens.add_cancellers(txn, run, function.rules, data, birth[1])
-    lane = lanes.key_of(function, data) if run.gate else run.lane
+        event_listeners.remove_cancellers(txn, run)
+    event_listeners.add_cancellers(txn, run, function.rules, data, birth[1])
+    lane = flow_control.key_of(function, data) if run.gate else run.lane
     if lane == run.lane:
         move(context, run, READY)
     else:
-        lanes.leave(context, function, run)
+        flow_control.leave(context, function, run)
         run.lane, run.gate = lane, PACED
-        lanes.advance(context, run)
+        flow_control.advance(context, run)
 
 
 def _forget(context: Context, run: Run) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import lanes, listens, options, rows
+from cluster.primitives.runs import event_listeners, flow_control, options, rows
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
 from cluster.primitives.runs.record import COMPLETED, FAILED, TIMED_OUT, Run
@@ -29,9 +29,9 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
     function.remove_demand(run.demand)
     context.ends.add(run.namespace, run.function, state)
     if run.gate:
-        lanes.leave(context, function, run)
+        flow_control.leave(context, function, run)
     if run.listens:
-        listens.remove_cancellers(context.txn, run)
+        event_listeners.remove_cancellers(context.txn, run)
     keep_ms = function.settings.keep_ms
     if keep_ms and state in (FAILED, TIMED_OUT):
         keep_ms = max(keep_ms, options.option(context, function, options.KEEP_FAILED_MS))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.levels import ORIGINS
-from cluster.primitives.runs import listens, refusals, rows, steps, stopping
+from cluster.primitives.runs import event_listeners, refusals, rows, steps, stopping
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import note, save
@@ -56,7 +56,7 @@ def hear(context: Context, command: Fields) -> Result:
         return refusals.no_run(run_id)
     if number is None:
         keys = rows.need(txn, run, rows.CANCELLERS) if run.listens else ()
-        if not any(listens.counts(key, position) for key in keys):
+        if not any(event_listeners.counts(key, position) for key in keys):
             return 0, False, run.state
         note(context, run, b"cancelled", data)
         stopping.stop(context, run, CANCELLED, data)
@@ -64,7 +64,9 @@ def hear(context: Context, command: Fields) -> Result:
     step = steps.read_step(txn, run, number) if number < run.steps else None
     if step is None or step.status != steps.OPEN or step.kind != steps.EVENT:
         return 0, False, run.state
-    if not listens.counts(rows.need(txn, run, rows.wait_place(step.ended_ms, number))[1], position):
+    if not event_listeners.counts(
+        rows.need(txn, run, rows.wait_place(step.ended_ms, number))[1], position
+    ):
         return 0, False, run.state
     error = refusals.excess(run, len(data))
     if error:

@@ -11,8 +11,8 @@ from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
     clock,
     delivery,
+    event_listeners,
     forecasts,
-    listens,
     listing,
     messages,
     orders,
@@ -27,7 +27,7 @@ from cluster.primitives.runs.functions import ENGINE_TOPIC, WORKER_TOPIC, functi
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED, FILTERED_LIST, ORIGIN_START
 from cluster.primitives.runs.moves import CHANGED, ENDED
 from cluster.primitives.runs.steps import CALL, EVENT, OPEN
-from cluster.state.fields import U16, U64, Each
+from cluster.state.fields import U16, U64, SequenceOf
 from cluster.state.packing import pack
 from flo.wire.errors import ProtocolError
 from flo.wire.messages import engine
@@ -256,7 +256,7 @@ RUN_OPERATIONS = (
     Operation(
         DELIVER,
         "write",
-        (U16, Each(U64, ITEMS_MAX), delivery.ALL_POSTS),
+        (U16, SequenceOf(U64, ITEMS_MAX), delivery.ALL_POSTS),
         delivery.deliver,
         requests=(),
         level=RUNS,
@@ -306,9 +306,12 @@ _OF_ENGINE = (
         empty=engine.SystemRows(None), waits_for=system.topics
     ),
     _operation(ops.NOTES, shapes.NOTES, shapes.NOTE_PAGE, reads.get_notes),
-    _operation(ops.EVENT_PATHS, shapes.EVENT_PATHS, shapes.PATHS, listens.read_paths),
+    _operation(ops.EVENT_PATHS, shapes.EVENT_PATHS, shapes.PATHS, event_listeners.read_paths),
     _operation(
-        ops.EVENT_LISTENERS, shapes.EVENT_LISTENERS, shapes.LISTENERS, listens.read_listeners
+        ops.EVENT_LISTENERS,
+        shapes.EVENT_LISTENERS,
+        shapes.LISTENERS,
+        event_listeners.read_listeners,
     ),
     _operation(
         workflow_ops.SCAN, workflow_ops.SCAN_SHAPE, workflow_ops.SCANNED_SHAPE, workflow_scan.scan

@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import blocking, clock, lanes, listens, refusals, rows, steps, stopping
+from cluster.primitives.runs import (
+    blocking,
+    clock,
+    event_listeners,
+    flow_control,
+    refusals,
+    rows,
+    steps,
+    stopping,
+)
 from cluster.primitives.runs.moves import (
     enlist,
     fence,
@@ -67,9 +76,9 @@ def order(context: Context, command: Fields) -> Result:
         run.paused = not run.paused
         enlist(context, function, run)
         if run.paused:
-            lanes.step_aside(context, run)
+            flow_control.step_aside(context, run)
         elif run.gate == OUTSIDE:
-            lanes.come_back(context, function, run)
+            flow_control.come_back(context, function, run)
         if run.blocked and not run.paused:
             blocking.unblock(context, run)
         note(context, run, b"paused" if run.paused else b"resumed")
@@ -124,10 +133,10 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     run.run_end_ms = context.stamp_ms + run_ms if run_ms else 0
     run.failures, run.ended_ms, run.only_called = 0, 0, False
     fence(context, run)
-    listens.add_cancellers(txn, run, function.rules, data, labels)
+    event_listeners.add_cancellers(txn, run, function.rules, data, labels)
     if function.rules.has_lanes:
-        run.lane, run.gate = lanes.key_of(function, data), PACED
-        lanes.advance(context, run)
+        run.lane, run.gate = flow_control.key_of(function, data), PACED
+        flow_control.advance(context, run)
     else:
         move(context, run, READY)
     save(context, run)

@@ -41,7 +41,7 @@ _SIZE_KEY: Final = b"posts"
 _SIZE: Final = Struct("<QQ")
 
 
-class Posts:
+class PartitionOutbox:
     """The posts that a partition makes."""
 
     def __init__(self, partition: int, partition_count: int) -> None:

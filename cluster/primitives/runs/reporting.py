@@ -6,7 +6,15 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.levels import DEPLOYS
 from cluster.primitives.pauses import pause_ms
-from cluster.primitives.runs import blocking, lanes, listens, refusals, rows, steps, stopping
+from cluster.primitives.runs import (
+    blocking,
+    event_listeners,
+    flow_control,
+    refusals,
+    rows,
+    steps,
+    stopping,
+)
 from cluster.primitives.runs.continuing import continue_as_new
 from cluster.primitives.runs.ending import abort, count_failure, finish
 from cluster.primitives.runs.layouts import JOIN, ORIGIN_CHILD, ORIGIN_START, START_CHILD
@@ -81,7 +89,7 @@ def report(context: Context, command: Fields) -> Result:
     else:
         stopping.begin(context, run, stop)
     if run.paused:
-        lanes.step_aside(context, run)
+        flow_control.step_aside(context, run)
     save(context, run)
     if stop is not None and not stop.has_begun and run.state == HELD:
         return 0, stop.state
@@ -98,7 +106,11 @@ def _excess(context: Context, run: Run, new: tuple[rows.Row, ...]) -> bytes:
             if step[2] == steps.EVENT:
                 events.append((step[1], step[4]))
     error = refusals.excess(run, nbytes, steps=len(new), waits=waits)
-    return listens.excess(context.txn, run.namespace, events) if events and not error else error
+    return (
+        event_listeners.excess(context.txn, run.namespace, events)
+        if events and not error
+        else error
+    )
 
 
 def _keep(context: Context, run: Run, command: Fields) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import ORIGINS
-from cluster.primitives.runs import lanes, listens, refusals, rows, system
+from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, system
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
 from cluster.primitives.runs.moves import enlist, move, note, save
@@ -62,7 +62,7 @@ def _define(context: Context, namespace: bytes, definition: Fields, rules: Rules
         function.revision += 1
         context.functions.changed(full, function)
         if limit and not 0 < rules.concurrency <= limit:
-            lanes.widen(context, function)
+            flow_control.widen(context, function)
     return 0, (describe_function(name, function),), False
 
 
@@ -125,7 +125,7 @@ def _start(
             run.nbytes += bytes_of_origin(origin)
         rows.put(context.txn, run, rows.BIRTH, birth)
         if function.rules is not NO_RULES:
-            listens.add_cancellers(context.txn, run, function.rules, data, labels)
+            event_listeners.add_cancellers(context.txn, run, function.rules, data, labels)
             if function.rules.has_lanes:
                 _join_lane(context, function, run, data)
     elif run.namespace != namespace or run.function != name:
@@ -157,19 +157,19 @@ def _create(context: Context, function: Function, run: Run, delay_ms: int) -> No
 
 def _join_lane(context: Context, function: Function, run: Run, data: bytes) -> None:
     rules, now_ms = function.rules, context.stamp_ms
-    run.lane, run.gate = lanes.key_of(function, data), BEFORE
+    run.lane, run.gate = flow_control.key_of(function, data), BEFORE
     due_ms = run.due_ms
     if rules.debounce_ms:
-        lane = lanes.read_lane(context.txn, run.lane)
+        lane = flow_control.read_lane(context.txn, run.lane)
         first_ms = lane.first_ms or now_ms
         older = read_run(context.txn, lane.pending) if lane.pending else None
         if older is not None:
             reason = f"the later run {format_id(run.id)} has taken its place".encode()
             note(context, older, b"cancelled", reason)
             abort(context, older, CANCELLED, reason)
-            lane = lanes.read_lane(context.txn, run.lane)
+            lane = flow_control.read_lane(context.txn, run.lane)
         lane.pending, lane.first_ms = run.key, first_ms
-        lanes.write_lane(context, lane)
+        flow_control.write_lane(context, lane)
         quiet_ms = now_ms + rules.debounce_ms
         if rules.debounce_max_ms:
             quiet_ms = min(quiet_ms, first_ms + rules.debounce_max_ms)
@@ -177,4 +177,4 @@ def _join_lane(context: Context, function: Function, run: Run, data: bytes) -> N
     if due_ms > now_ms:
         move(context, run, DELAYED, due_ms)
     else:
-        lanes.advance(context, run)
+        flow_control.advance(context, run)

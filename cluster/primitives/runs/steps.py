@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import lanes, listens, rows
+from cluster.primitives.runs import event_listeners, flow_control, rows
 from cluster.primitives.runs.announcing import announce_step
 from cluster.primitives.runs.layouts import LEAVE
 from cluster.primitives.runs.moves import move
@@ -102,7 +102,10 @@ def open_wait(txn: WriteTransaction, run: Run, step: Step, *, pooled: bool) -> N
     step.write(txn, run)
     wait: rows.Row = (pooled,)
     if step.kind == EVENT:
-        wait = (pooled, listens.add(txn, run, step.number, step.name, decode_listen(step.output)))
+        wait = (
+            pooled,
+            event_listeners.add(txn, run, step.number, step.name, decode_listen(step.output)),
+        )
     rows.insert(txn, run, rows.wait_place(step.ended_ms, step.number), wait)
     if step.kind == RECEIVE:
         rows.insert(txn, run, step.receiver_place(), ())
@@ -118,7 +121,7 @@ def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
     if status != ABANDONED:
         run.unseen += 1 if status == DONE and rows.need(txn, run, place)[0] else URGENT
     if step.kind == EVENT:
-        listens.remove(txn, rows.need(txn, run, place)[1])
+        event_listeners.remove(txn, rows.need(txn, run, place)[1])
         if status != DONE:
             step.set_output(run, b"")
     rows.delete(txn, run, place)
@@ -157,7 +160,7 @@ def wake(context: Context, run: Run) -> None:
     """Makes a waiting run ready if enough of its waits have ended."""
     if run.state == WAITING and has_news(run):
         if run.gate == OUTSIDE:
-            lanes.advance(context, run)
+            flow_control.advance(context, run)
         else:
             move(context, run, READY)
 

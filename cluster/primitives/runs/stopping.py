@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import DEPLOYS
-from cluster.primitives.runs import lanes, listens, refusals, rows, steps
+from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, steps
 from cluster.primitives.runs.ending import abort, finish
 from cluster.primitives.runs.moves import enlist, function_of, move, save, withdraw
 from cluster.primitives.runs.record import HELD, INSIDE, OUTSIDE, READY, Run
@@ -55,7 +55,7 @@ def ask(context: Context, run: Run, state: int, error: bytes) -> Stop | None:
     set_memo(context, run, encode_stop(asked))
     run.run_end_ms = 0
     if run.listens:
-        listens.remove_cancellers(context.txn, run)
+        event_listeners.remove_cancellers(context.txn, run)
     if run.paused:
         function = function_of(context, run)
         withdraw(context, function, run)
@@ -89,7 +89,7 @@ def begin(context: Context, run: Run, asked: Stop) -> None:
     set_memo(context, run, encode_stop(Stop(asked.state, True, asked.error)))
     run.failures = 0
     if run.gate == OUTSIDE:
-        lanes.advance(context, run)
+        flow_control.advance(context, run)
     elif run.gate in (0, INSIDE):
         move(context, run, READY)
 

@@ -7,7 +7,7 @@ from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import lanes, rows, stopping
+from cluster.primitives.runs import flow_control, rows, stopping
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
     LINE_BYTES,
@@ -198,7 +198,7 @@ def touch(context: Context, command: Fields) -> Result:
             fence(context, run)
             release(context, run)
             stopping.begin_if_asked(context, run)
-            lanes.step_aside(context, run)
+            flow_control.step_aside(context, run)
         elif run.late != LATE_WORK:
             lease(context, run, lease_ms or function_of(context, run).settings.lease_ms)
         save(context, run, is_news=releases)

@@ -46,7 +46,7 @@ def scan(view: View, args: Sequence[Any]) -> Result:
     merge = _Merge(
         txn, [each for each in functions if any(each.counts[at] for at in states)], start
     )
-    sieve = _Sieve(txn, status, search)
+    sieve = _RunFilter(txn, status, search)
     found: list[rows.Row] = []
     while (run := merge.pop()) is not None:
         if len(found) == limit or sieve.room <= 0:
@@ -105,7 +105,7 @@ class _Merge:
         return run
 
 
-class _Sieve:
+class _RunFilter:
     """Finds the runs with a status and a text, and counts the bytes that it reads."""
 
     def __init__(self, txn: ReadTransaction, status: int | None, search: bytes) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import HISTORY
-from cluster.primitives.group.kept import keep_settings
+from cluster.primitives.group.retained_settings import keep_settings
 from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.objects import forget_id, name_id, object_key
 from cluster.primitives.stream.gaps import count_from, gaps_prefix

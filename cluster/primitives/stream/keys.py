@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv import keyspace
-from cluster.primitives.kv.kept import STREAM
+from cluster.primitives.kv.retained_versions import STREAM
 from cluster.primitives.stream.rows import records_prefix
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table

@@ -12,7 +12,7 @@ _OVERHEAD_BYTES: Final = 34
 """Bytes of a record in an answer, beside its headers, payload and the name of its stream."""
 
 
-class Room:
+class PageBudget:
     """The space in one answer: for as many records as fit, but at least one.
 
     The size of a record is that of its headers and payload.
@@ -56,7 +56,7 @@ class Room:
         ).encode()
 
 
-class Page(Room):
+class Page(PageBudget):
     """The records of one answer."""
 
     __slots__ = ("rows",)

@@ -187,7 +187,7 @@ class Row:
         self.payload = payload
 
 
-class Head:
+class RecordHeader:
     """What a group needs to deliver a record. Only the leader reads the rest, for its answer."""
 
     __slots__ = ("id", "key_hash", "ordinal", "size")
@@ -343,13 +343,13 @@ def get_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row:
     return row
 
 
-def get_head(txn: ReadTransaction, stream_id: int, of: Id) -> Head:
+def get_head(txn: ReadTransaction, stream_id: int, of: Id) -> RecordHeader:
     """The head of a record that must exist. Raises `CorruptState`."""
     key = _record_key(stream_id, of[0], of[1])
     row = txn.get(Table.STREAM_RECORDS, key)
     if row is None:
         raise corrupt(Table.STREAM_RECORDS, key, "a live record is missing")
-    return Head(key, row)
+    return RecordHeader(key, row)
 
 
 def scan_records(txn: ReadTransaction, stream: Stream, start: Id) -> Iterator[Row]:

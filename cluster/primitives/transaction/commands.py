@@ -24,7 +24,7 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from cluster.primitives.kv.kept import Kept
+    from cluster.primitives.kv.retained_versions import RetainedVersions
     from cluster.primitives.operation import Operation
     from cluster.primitives.transaction.layouts import CommitCommand, Operations, TxnCommitCommand
     from cluster.state.commands import Result
@@ -113,7 +113,7 @@ def keep_history(context: Context, full: bytes, before: keyspace.Record | None) 
         history.erase(context, full, before)
         return
     writes = 0 if before is None else before.writes
-    kept: Kept | None = None
+    kept: RetainedVersions | None = None
     if before is not None:
         kept = history.keep(context, full, before)
     elif context.graves.count:

@@ -16,8 +16,8 @@ from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.databases import account
 from cluster.primitives.kv.flushes import database_of
 from cluster.primitives.kv.history import Version
-from cluster.primitives.kv.kept import STRING
 from cluster.primitives.kv.keyspace import Record
+from cluster.primitives.kv.retained_versions import STRING
 from cluster.primitives.transfer.elements import import_elements
 from cluster.primitives.transfer.import_queues import import_queue
 from cluster.primitives.transfer.import_runs import finish_runs
@@ -44,7 +44,7 @@ from flo.wire.messages.export import (
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from cluster.primitives.kv.kept import Kept
+    from cluster.primitives.kv.retained_versions import RetainedVersions
     from cluster.primitives.transfer.layouts import ImportCommand
     from cluster.state.commands import Result
 
@@ -124,7 +124,7 @@ def _is_counter(row: Row, at: int) -> bool:
 
 def _keep_history(
     context: Context, full: bytes, stored: Record | None, earlier: int
-) -> tuple[int, Kept | None]:
+) -> tuple[int, RetainedVersions | None]:
     """Stores the key's earlier version; returns its number of writes so far, and what is kept of
     them."""
     if stored is not None:

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.primitives.kv.kept import HASH, LIST, SET, ZSET
+from cluster.primitives.kv.retained_versions import HASH, LIST, SET, ZSET
 from cluster.primitives.redis.database import Database
-from cluster.primitives.redis.field_rows import Fields, split
-from cluster.primitives.redis.list_rows import RIGHT, ListRows
+from cluster.primitives.redis.hashes.field_rows import Fields, split
+from cluster.primitives.redis.lists.rows import RIGHT, ListRows
 from cluster.primitives.redis.replies import CommandError
-from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
+from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from cluster.primitives.transfer.members import id_of, scan_members
 from flo.wire.messages.export import EXISTS, EXPIRED, POSITION, REFUSED, THERE, WRITTEN, Kind
 
@@ -87,14 +87,16 @@ def import_elements(
             return [EXPIRED] * len(numbered)
         if present is not None and not (replace and first_number == 0):
             return [THERE if same else EXISTS for same in _compare(target, numbered)]
-        target, mark = _open(db, key, kind, None), Mark(source)
+        target, mark = _open(db, key, kind, None), ImportProgress(source)
         target.expires_at_ms = expires_at_ms
     outcomes = [THERE if number < mark.number else _add(target, row) for number, row in numbered]
     db.take_work()
     target.save()
     saved = db.find(key)
     if saved is not None and target.count:
-        put_mark(context.txn, id_of(saved), Mark(source, max(mark.number, numbered[-1][0] + 1)))
+        put_mark(
+            context.txn, id_of(saved), ImportProgress(source, max(mark.number, numbered[-1][0] + 1))
+        )
     return outcomes
 
 

@@ -6,7 +6,7 @@ from heapq import merge
 from operator import itemgetter
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from cluster.primitives.group import letters
+from cluster.primitives.group import dead_letters
 from cluster.primitives.group import rows as groups
 from cluster.primitives.group.members import scan_members
 from cluster.primitives.group.rows import DEAD, DELAYED, DUE, LEASED, PAUSED, Group, decode_group
@@ -149,7 +149,7 @@ def _scan_pending(
     # Generator expressions would read them all at once when compiled.
     entries = map(_with_id, groups.scan_entries(txn, prefix, start))
     parked = map(_without_entry, groups.scan_due(txn, prefix, start))
-    dead = letters.scan(txn, group, start)
+    dead = dead_letters.scan(txn, group, start)
     last: Id | None = None
     # A due entry has a row in both tables; the one with the entry comes first.
     for of, entry in merge(entries, parked, dead, key=itemgetter(0)):

@@ -12,7 +12,7 @@ from cluster.primitives.queue.messages import DELAYED, LEASED, READY, Body, Mess
 from cluster.primitives.queue.moves import DEAD_MAX, find, hold, offer
 from cluster.primitives.queue.purge import dlq_purge, purge
 from cluster.primitives.queue.rows import QUEUE_KIND, Queue
-from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
+from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from flo.wire.messages.export import (
     EXISTS,
     EXPIRED,
@@ -48,7 +48,7 @@ def import_queue(
             if not replace:
                 return [EXISTS] + [LEFT] * (len(numbered) - 1)
             _give_up(context, queue, (namespace, name))
-        queue, mark = make_queue(context, full), Mark(source)
+        queue, mark = make_queue(context, full), ImportProgress(source)
     outcomes: list[int] = []
     for number, row in numbered:
         if number < mark.number:

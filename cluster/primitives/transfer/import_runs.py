@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.levels import ENGINE, HISTORY, ORIGINS, RUNS
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
-from cluster.primitives.runs import lanes, rows, system
+from cluster.primitives.runs import flow_control, rows, system
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
 from cluster.primitives.runs.layouts import REJOIN
@@ -116,7 +116,7 @@ def _import_function(context: Context, marks: bytes, row: Fields, *, replace: bo
         function.settings, function.about, function.deleted = settings, about, False
         function.revision, function.rules = max(function.revision + 1, revision), rules
         context.functions.changed(full, function)
-        lanes.widen(context, function)
+        flow_control.widen(context, function)
     else:
         return EXISTS
     if deleted:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from cluster.levels import LARGE_REDIS, SCRIPTS
-from cluster.primitives.group import letters
-from cluster.primitives.group.kept import take_kept
+from cluster.primitives.group import dead_letters
 from cluster.primitives.group.lease import restore_lease
+from cluster.primitives.group.retained_settings import take_kept
 from cluster.primitives.group.rows import DELAYED, DUE, LEASED, NO_SLOT, PAUSED, Entry
-from cluster.primitives.group.work import GroupWork, find_group, open_group
+from cluster.primitives.group.work import GroupUpdate, find_group, open_group
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.commands import live
-from cluster.primitives.kv.past import digest_of
+from cluster.primitives.kv.history_rows import digest_of
 from cluster.primitives.objects import object_key
 from cluster.primitives.stream.commands import delete, open_stream
 from cluster.primitives.stream.keys import live_stream, put_key
@@ -33,7 +33,7 @@ from cluster.primitives.stream.rows import (
 )
 from cluster.primitives.stream.rows import Row as Record
 from cluster.primitives.stream.trim import set_age_timer
-from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
+from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from cluster.state.timers import NEVER_MS
 from flo.wire.messages.export import (
     ENTRY_DELAYED,
@@ -83,7 +83,7 @@ def import_stream(
             if not replace:
                 return [EXISTS] + [LEFT] * (len(numbered) - 1)
             delete(context, (STREAM_DELETE, 0, 0, 0, namespace, name, 1))
-        stream, mark = open_stream(context, full), Mark(source)
+        stream, mark = open_stream(context, full), ImportProgress(source)
         if key_expiry:
             put_key(context, full, stream, key_expiry[0])
     work = _StreamImport(context, full, stream, mark)
@@ -105,7 +105,11 @@ def _check_key(
     elif not replace and live(keyspace.get(context.txn, full[2:]), context.stamp_ms) is not None:
         outcome = EXISTS
     if outcome == EXISTS or expires_at_ms:
-        put_mark(context.txn, _name_id(full), Mark(source, LEFT if outcome == EXISTS else EXPIRED))
+        put_mark(
+            context.txn,
+            _name_id(full),
+            ImportProgress(source, LEFT if outcome == EXISTS else EXPIRED),
+        )
     return outcome
 
 
@@ -117,14 +121,14 @@ def _name_id(full: bytes) -> int:
 class _StreamImport:
     """The import into one stream during one command."""
 
-    def __init__(self, context: Context, full: bytes, stream: Stream, mark: Mark) -> None:
+    def __init__(self, context: Context, full: bytes, stream: Stream, mark: ImportProgress) -> None:
         # Caches the record, so that groups find and change the same object.
         context.streams.changed(full, stream)
         self._context = context
         self._full = full
         self._stream = stream
         self._mark = mark
-        self._group: GroupWork | None = None
+        self._group: GroupUpdate | None = None
         self._keeps_last = context.level >= LARGE_REDIS
         """The record with the exported last id may be deleted, and no id is used twice."""
         self._newest = newest_id(context.txn, stream) if self._keeps_last else FIRST_ID
@@ -232,7 +236,7 @@ class _StreamImport:
             return WRITTEN
         return self._add_pending(work, row)
 
-    def _add_pending(self, work: GroupWork, row: Row) -> int:
+    def _add_pending(self, work: GroupUpdate, row: Row) -> int:
         of = cast("Id", row[4])
         state, due_ms, deliveries, delivered_ms = cast("tuple[int, int | None, int, int]", row[5:9])
         consumer = cast(bytes, row[9])
@@ -242,7 +246,7 @@ class _StreamImport:
         may_lead = self._context.level >= SCRIPTS and work.group.mode == GroupMode.SHARED
         if record is None or (of > work.group.cursor and not may_lead) or excused > deliveries:
             return REFUSED
-        if work.find(of) is not None or letters.find(self._context.txn, work.group, of):
+        if work.find(of) is not None or dead_letters.find(self._context.txn, work.group, of):
             return REFUSED
         work.group.may_lead = work.group.may_lead or of > work.group.cursor
         slot = work.slot_of(record.key_hash)
@@ -263,7 +267,7 @@ class _StreamImport:
             held, due_ms, deliveries, delivered_ms, slot=slot, consumer=consumer, excused=excused
         )
         if is_dead:
-            letters.add(self._context, work.group, of, entry)
+            dead_letters.add(self._context, work.group, of, entry)
         else:
             work.restore(of, entry)
         return WRITTEN

@@ -24,7 +24,7 @@ _MARK = Struct("<QQ")
 _KEY = Struct(">QQ")
 
 
-class Mark(NamedTuple):
+class ImportProgress(NamedTuple):
     """The number of the next row to import, and the group whose rows may follow."""
 
     source: int
@@ -32,14 +32,16 @@ class Mark(NamedTuple):
     group_id: int = 0
 
 
-def find_mark(txn: ReadTransaction, object_id: int, source: int) -> Mark | None:
+def find_mark(txn: ReadTransaction, object_id: int, source: int) -> ImportProgress | None:
     """The progress of an import; None when the object does not belong to it."""
     key = _PREFIX + _KEY.pack(source, object_id)
     row = txn.get(Table.META, key)
-    return None if row is None else Mark(source, *_MARK.unpack(unseal(Table.META, key, row)))
+    return (
+        None if row is None else ImportProgress(source, *_MARK.unpack(unseal(Table.META, key, row)))
+    )
 
 
-def put_mark(txn: WriteTransaction, object_id: int, mark: Mark) -> None:
+def put_mark(txn: WriteTransaction, object_id: int, mark: ImportProgress) -> None:
     key = _PREFIX + _KEY.pack(mark.source, object_id)
     txn.put(Table.META, key, seal(key, _MARK.pack(*mark[1:])))
 

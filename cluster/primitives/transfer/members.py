@@ -10,10 +10,10 @@ from math import isnan
 from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.kv.databases import ID_BYTES
-from cluster.primitives.kv.kept import ZSET
+from cluster.primitives.kv.retained_versions import ZSET
 from cluster.primitives.redis.database import Database
-from cluster.primitives.redis.zset_rows import SCORE_BYTES, Zset, score_of
-from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
+from cluster.primitives.redis.zsets.rows import SCORE_BYTES, Zset, score_of
+from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, SCORE, THERE, WRITTEN
 
 if TYPE_CHECKING:
@@ -49,13 +49,15 @@ def import_members(
             return [EXPIRED] * len(numbered)
         if present is not None and not (replace and first_number == 0):
             return [THERE if _has(zset, row) else EXISTS for _, row in numbered]
-        zset, mark = Zset(db, key, ZSET, None), Mark(source)
+        zset, mark = Zset(db, key, ZSET, None), ImportProgress(source)
         zset.expires_at_ms = expires_at_ms
     outcomes = [THERE if number < mark.number else _add(zset, row) for number, row in numbered]
     zset.save()
     saved = db.find(key)
     if saved is not None and zset.count:
-        put_mark(context.txn, id_of(saved), Mark(source, max(mark.number, numbered[-1][0] + 1)))
+        put_mark(
+            context.txn, id_of(saved), ImportProgress(source, max(mark.number, numbered[-1][0] + 1))
+        )
     return outcomes
 
 

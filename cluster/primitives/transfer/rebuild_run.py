@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import DEPLOYS, HISTORY
-from cluster.primitives.runs import blocking, lanes, listens, rows, steps
+from cluster.primitives.runs import blocking, event_listeners, flow_control, rows, steps
 from cluster.primitives.runs.functions import Function, function_key
 from cluster.primitives.runs.moves import enlist, fence, save
 from cluster.primitives.runs.record import DELAYED, HELD, READY, Run
@@ -53,9 +53,9 @@ def rebuild(context: Context, whole: WholeRun, run_key: bytes) -> bool:
         rows.put(txn, run, rows.END, (head.output, head.outcome, error))
     _write_notes(context, run, whole)
     if not run.has_ended:
-        listens.add_cancellers(txn, run, function.rules, whole.input, labels)
+        event_listeners.add_cancellers(txn, run, function.rules, whole.input, labels)
         if function.rules.has_lanes:
-            lanes.adopt(context, function, run, whole.input)
+            flow_control.adopt(context, function, run, whole.input)
     _write_steps(context, run, whole)
     _write_messages(context, run, whole)
     steps.wake(context, run)

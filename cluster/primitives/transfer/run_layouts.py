@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cluster.primitives.transfer.layouts import AnyRow
-from cluster.state.fields import U8, U32, U64, Bytes, Each, Layout, ListOf, Number
+from cluster.state.fields import U8, U32, U64, Bytes, Layout, ListOf, Number, SequenceOf
 from flo.wire import run_terms as terms
 from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX, TTL_MS_MAX
 from flo.wire.messages.export import IMPORT_REPLACE, Kind
@@ -36,7 +36,16 @@ _ROWS: dict[object, Layout] = {
     int(Kind.FUNCTION): (*_NAMES, _BIT, _BIT, _COUNT, *SETTINGS.shapes[:-1], _BIT, _TEXT),
     int(Kind.RUN): (
         *(*_PART, Number(0, int(terms.RunState.TIMED_OUT)), _BIT, _BIT, _BIT, U8),
-        *(Each(_NAME, terms.LABELS_MAX), U32, U32, ANY_RUN, ANY_NAME, _COUNT, _COUNT, ANY_NAME),
+        *(
+            SequenceOf(_NAME, terms.LABELS_MAX),
+            U32,
+            U32,
+            ANY_RUN,
+            ANY_NAME,
+            _COUNT,
+            _COUNT,
+            ANY_NAME,
+        ),
         *(_TIME, _TIME, _TIME, _TIME, _TIME, STEP_NUMBER),
         *(Bytes(terms.MEMO_BYTES_MAX), DATA, ANY_NAME, _TEXT),
     ),

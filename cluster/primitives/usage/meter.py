@@ -13,7 +13,7 @@ from cluster.state.store import Table
 if TYPE_CHECKING:
     from cluster.primitives.usage.scan import Scan
     from cluster.state.overlay import Overlay
-    from cluster.state.rests import Rests
+    from cluster.state.yield_points import YieldPoints
 
 LAZILY: Final = 1
 SOON: Final = 2
@@ -45,7 +45,7 @@ class Meter:
                 scan.tracked = tracked
         return tracked == limited
 
-    def before_store(self, changes: Overlay, rests: Rests) -> None:
+    def before_store(self, changes: Overlay, rests: YieldPoints) -> None:
         """Compares the changed records with the stored ones."""
         self._deltas = []
         try:
@@ -63,7 +63,7 @@ class Meter:
             totals[kind] += delta
         self._deltas = []
 
-    def _compare_keys(self, scan: Scan, changes: Overlay, rests: Rests) -> None:
+    def _compare_keys(self, scan: Scan, changes: Overlay, rests: YieldPoints) -> None:
         below, counted = changes.below, scan.all_counted
         short = [key for key in changes.changed(Table.KV) if len(key) < keyspace.PIECE_BYTES]
         for full in short + list(changes.long_keys):
@@ -75,7 +75,7 @@ class Meter:
                 delta = weigh(changes, full, record, all_counted=counted) - old
                 self._deltas.append((scan.totals[namespace], kind_of(full), delta))
 
-    def _compare_runs(self, scan: Scan, changes: Overlay, rests: Rests) -> None:
+    def _compare_runs(self, scan: Scan, changes: Overlay, rests: YieldPoints) -> None:
         below = changes.below
         for key in changes.changed(Table.RUNS):
             rests.step()

@@ -9,8 +9,8 @@ from __future__ import annotations
 from itertools import islice, pairwise
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.kv.kept import STREAM, UNIT_BYTES
-from cluster.primitives.kv.past import earlier_of
+from cluster.primitives.kv.history_rows import earlier_of
+from cluster.primitives.kv.retained_versions import STREAM, UNIT_BYTES
 from cluster.primitives.queue.rows import decode_queue
 from cluster.primitives.runs.rows import END
 from cluster.primitives.stream.rows import decode_stream, newest_id, scan_records

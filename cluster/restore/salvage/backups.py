@@ -9,24 +9,24 @@ from cluster.gate.grants import KeyTable
 from cluster.levels import NEWEST
 from cluster.restore.node_keys import write_keys
 from cluster.restore.replay import BATCH_BYTES, replay
-from cluster.restore.salvage.losses import Lost
-from cluster.restore.salvage.partitions import Origin, salvage
+from cluster.restore.salvage.losses import LostObject
+from cluster.restore.salvage.partitions import SalvageSource, salvage
 from cluster.restore.salvage.rebuilding import rejoin_callers
 from cluster.restore.states import States
 from cluster.state.store import Table
 from cluster.storage.records import Entry
 from flo._backup.files import Advance, BackupError, DamagedError, MismatchError
-from flo._backup.manifests import Part, read_manifest, time_of
+from flo._backup.manifests import PartitionManifest, read_manifest, time_of
 from flo._backup.sets import entries_of
 
 
 def salvage_backup(
     states: States, chain: Sequence[Path], advance: Advance, warn: Callable[[str], None]
-) -> list[Lost]:
+) -> list[LostObject]:
     def tolerate(mismatch: MismatchError) -> None:
         warn(str(mismatch))
 
-    damaged: list[Part] = []
+    damaged: list[PartitionManifest] = []
     for part in read_manifest(chain[0]).parts:
         try:
             replay(states, map(read_manifest, chain), [part.partition], advance, tolerate)
@@ -43,19 +43,21 @@ def salvage_backup(
 
 
 def _salvage(
-    states: States, chain: Sequence[Path], part: Part, level: int, advance: Advance
-) -> list[Lost]:
+    states: States, chain: Sequence[Path], part: PartitionManifest, level: int, advance: Advance
+) -> list[LostObject]:
     assert part.snapshot is not None
     number, file = part.partition, chain[0].with_name(part.snapshot.file)
     try:
-        origin = Origin(file, part.snapshot.entry, level, partial(_batches, chain, number))
+        origin = SalvageSource(file, part.snapshot.entry, level, partial(_batches, chain, number))
         _, _, _, lost, tables = salvage(states, number, origin, advance)
     except BackupError as error:
         states.begin_empty(number)
-        lost, tables = [Lost(number, f"all its data: {error}")], set(Table)
+        lost, tables = [LostObject(number, f"all its data: {error}")], set(Table)
     if number == CONTROL and Table.KV in tables and not (states.api_keys() or KeyTable()).is_closed:
         write_keys(states, KeyTable()._replace(version=1 << 32, is_closed=True))
-        lost.append(Lost(number, "any API keys: clients need one, which --secret-file can create"))
+        lost.append(
+            LostObject(number, "any API keys: clients need one, which --secret-file can create")
+        )
     return lost
 
 

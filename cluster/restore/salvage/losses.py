@@ -8,7 +8,7 @@ from cluster.primitives.objects import scan_objects
 from cluster.primitives.queue.rows import decode_queue
 from cluster.primitives.runs.record import Run, read_run
 from cluster.primitives.stream.rows import decode_stream
-from cluster.restore.salvage.pages import Hole
+from cluster.restore.salvage.pages import LostRange
 from cluster.state.store import ReadTransaction, Table
 from cluster.storage.lmdb_trees import END
 from flo.wire.messages.run_ids import format_id
@@ -43,7 +43,7 @@ _OTHERS = {
 }
 
 
-class Lost(NamedTuple):
+class LostObject(NamedTuple):
     partition: int
     what: str
 
@@ -63,13 +63,13 @@ def _text(name: bytes) -> str:
     return repr(name.decode(errors="backslashreplace"))
 
 
-class Names:
+class LostRowNamer:
     """`txn` has the readable rows."""
 
     def __init__(self, txn: ReadTransaction) -> None:
         self._txn = txn
 
-    def of(self, hole: Hole) -> list[str]:
+    def of(self, hole: LostRange) -> list[str]:
         """A hole of LONG must have full keys."""
         table, first, last = hole
         if table in _OWNED:
@@ -101,7 +101,7 @@ class Names:
         what = f"{_OWNED[table][:-1]} {place}" if place else f"one row with {_OWNED[table]}"
         return f"{what} of {self._owner(key)}"
 
-    def _owned(self, hole: Hole, last: bytes) -> list[str]:
+    def _owned(self, hole: LostRange, last: bytes) -> list[str]:
         table, first, _ = hole
         family = {"GROUP": "stream", "ELEMENTS": "key"}.get(
             start := table.name.split("_")[0], start

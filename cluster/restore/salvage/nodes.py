@@ -6,7 +6,7 @@ from functools import partial
 
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.node_replica import NodeReplica
-from cluster.restore.salvage.partitions import Origin, Salvaged, salvage
+from cluster.restore.salvage.partitions import SalvageResult, SalvageSource, salvage
 from cluster.restore.states import States
 from cluster.storage.records import Entry
 from cluster.upkeep.damage import state_folder
@@ -15,10 +15,10 @@ from flo._backup.files import Advance, BackupError
 
 def salvage_best(
     states: States, number: int, nodes: Sequence[NodeFiles], end: int | None, advance: Advance
-) -> tuple[NodeFiles, Salvaged] | None:
+) -> tuple[NodeFiles, SalvageResult] | None:
     """Tries each file, and takes the one that gets furthest and loses least. `end` is the last
     entry to apply."""
-    tried: list[tuple[NodeFiles, Origin, Salvaged]] = []
+    tried: list[tuple[NodeFiles, SalvageSource, SalvageResult]] = []
     present = None
     for node in nodes:
         for origin in _origins(node, number, end) if number in node.partitions else ():
@@ -33,11 +33,11 @@ def salvage_best(
     return node, best if best is present else salvage(states, number, origin, advance)
 
 
-def _rank(salvaged: Salvaged) -> tuple[int, int, int]:
+def _rank(salvaged: SalvageResult) -> tuple[int, int, int]:
     return salvaged.stamp_ms, salvaged.rows, -len(salvaged.lost)
 
 
-def _origins(node: NodeFiles, number: int, end: int | None) -> Iterator[Origin]:
+def _origins(node: NodeFiles, number: int, end: int | None) -> Iterator[SalvageSource]:
     wal, damage = node.readable_log
     copy, snapshot = None, None
     with suppress(BackupError):
@@ -46,10 +46,10 @@ def _origins(node: NodeFiles, number: int, end: int | None) -> Iterator[Origin]:
         snapshot = node.snapshot(number)
     batches = partial(_batches, copy, end, damage)
     if copy is not None and not copy.base:
-        yield Origin(None, 0, node.level, batches)
+        yield SalvageSource(None, 0, node.level, batches)
     if snapshot is not None:
-        yield Origin(snapshot[2], snapshot[0], node.level, batches)
-    yield Origin(state_folder(node.path, number) / "data.mdb", None, node.level, batches)
+        yield SalvageSource(snapshot[2], snapshot[0], node.level, batches)
+    yield SalvageSource(state_folder(node.path, number) / "data.mdb", None, node.level, batches)
 
 
 def _batches(

@@ -31,7 +31,7 @@ _CORRECTED_BYTES_MAX = 16 << 20
 Row = tuple[Table, bytes, bytes]
 
 
-class Hole(NamedTuple):
+class LostRange(NamedTuple):
     """One damaged row if `last` is None; else any number of rows from `first` to `last`."""
 
     table: Table
@@ -51,7 +51,7 @@ class DamagedFile:
     """`metas` are those of the file's checkpoint, if it has one."""
 
     def __init__(self, file: BinaryIO, metas: tuple[bytes, ...] = ()) -> None:
-        self.holes: list[Hole] = []
+        self.holes: list[LostRange] = []
         self._descriptor = file.fileno()
         self._size = os.fstat(self._descriptor).st_size
         self._page_bytes = max(PAGE_SIZES, key=self._numbered_pages)
@@ -63,7 +63,7 @@ class DamagedFile:
         self._paths: dict[bytes, bytes] = {}
         """By child id, the start of the long keys below it."""
         self._found = [0] * len(Table)
-        self._unreached: list[Hole] = []
+        self._unreached: list[LostRange] = []
         self._knows_free = True
         self._trees = self._read_tables(metas or (self._page(0), self._page(1)))
 
@@ -75,7 +75,7 @@ class DamagedFile:
         for table, tree in self._trees.items():
             is_noted = any(each.table == table for each in (*self.holes, *self._unreached))
             if self._found[table] < tree.rows and not is_noted:
-                self._unreached.append(Hole(table, b"", END))
+                self._unreached.append(LostRange(table, b"", END))
         if self._unreached and self._knows_free:
             yield from self._orphans()
         short = {table for table, tree in self._trees.items() if self._found[table] != tree.rows}
@@ -84,7 +84,7 @@ class DamagedFile:
             each for each in self._unreached if each.table in short or each.table not in self._trees
         ]
         unexplained = short - {each.table for each in self.holes}
-        self.holes += [Hole(table, b"", END) for table in sorted(unexplained)]
+        self.holes += [LostRange(table, b"", END) for table in sorted(unexplained)]
 
     def full_key(self, table: Table, key: bytes) -> bytes:
         if table != Table.LONG or key == END:
@@ -110,7 +110,7 @@ class DamagedFile:
             trees[lacking.pop()] = records.popitem()[1]
         has_all = len(rows) >= len(Table) or not trees
         lost = [table for table in lacking if has_all or table not in LATER_TABLES]
-        self._unreached += [Hole(table, b"", END) for table in lost]
+        self._unreached += [LostRange(table, b"", END) for table in lost]
         return dict(sorted(trees.items()))
 
     def _skip_free(self, tree: Tree) -> None:
@@ -148,7 +148,7 @@ class DamagedFile:
         kind, nodes = self._nodes(number)
         is_foreign = not any(wide[0] <= each.key < wide[1] for each in nodes)
         if is_foreign or depth > _DEPTH_MAX:
-            self._unreached.append(Hole(table, *bounds))
+            self._unreached.append(LostRange(table, *bounds))
             return
         self._seen.add(number)
         if kind != BRANCH:
@@ -172,9 +172,9 @@ class DamagedFile:
             high = rows[intact.index(True, at)][0] if any(intact[at:]) else bounds[1]
             name = self._corrected(table, key, value)
             hole = (
-                Hole(table, name)
+                LostRange(table, name)
                 if name and low <= name < high and any(value)
-                else Hole(table, low, high)
+                else LostRange(table, low, high)
             )
             if hole not in self.holes[-1:]:
                 self.holes.append(hole)

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.primitives.context import Context
-from cluster.restore.salvage.losses import Lost, Names
-from cluster.restore.salvage.mending import STATE_KEY, Mender
-from cluster.restore.salvage.pages import DamagedFile, Hole
+from cluster.restore.salvage.losses import LostObject, LostRowNamer
+from cluster.restore.salvage.pages import DamagedFile, LostRange
 from cluster.restore.salvage.rebuilding import rebuild
 from cluster.restore.salvage.replaying import INCONSISTENT, Replayer
+from cluster.restore.salvage.row_repair import STATE_KEY, RowRepairer
 from cluster.restore.states import States
 from cluster.state.errors import CorruptState
 from cluster.state.store import Store, Table
@@ -24,7 +24,7 @@ from flo._util.display import moment
 _BATCH_ROWS = 10_000
 
 
-class Origin(NamedTuple):
+class SalvageSource(NamedTuple):
     """A state file, and the log that continues it."""
 
     file: Path | None
@@ -37,15 +37,15 @@ class Origin(NamedTuple):
     """The entries after a given one. Raises BackupError where the log is damaged."""
 
 
-class Salvaged(NamedTuple):
+class SalvageResult(NamedTuple):
     entry: int
     stamp_ms: int
     rows: int
-    lost: list[Lost]
+    lost: list[LostObject]
     damaged: set[Table]
 
 
-def salvage(states: States, number: int, origin: Origin, advance: Advance) -> Salvaged:
+def salvage(states: States, number: int, origin: SalvageSource, advance: Advance) -> SalvageResult:
     """Replaces a partition of `states`. Raises BackupError if the file gives nothing."""
     folder, lost = states.folder / "readable", list[str]()
     states.drop(number)
@@ -57,8 +57,8 @@ def salvage(states: States, number: int, origin: Origin, advance: Advance) -> Sa
         damaged = {each.table for each in holes}
         with store.write() as txn:
             is_placed = origin.entry is not None or txn.get(Table.META, STATE_KEY) is not None
-            Mender(txn, damaged, lost.append).mend(origin.entry or 0, origin.level)
-            names = Names(txn)
+            RowRepairer(txn, damaged, lost.append).mend(origin.entry or 0, origin.level)
+            names = LostRowNamer(txn)
             lost[:0] = [name for hole in holes for name in names.of(hole)]
         context = Context(number, states.partition_count)
         lacks_sessions = bool(damaged & {Table.SESSIONS, Table.META})
@@ -75,7 +75,7 @@ def salvage(states: States, number: int, origin: Origin, advance: Advance) -> Sa
             since = f" after {moment(context.stamp_ms)}" * bool(context.stamp_ms)
             lost.append(f"any writes{since}: {error}")
         with store.write() as txn:
-            Mender(txn, damaged, lost.append).prepare_export()
+            RowRepairer(txn, damaged, lost.append).prepare_export()
         with store.read() as stored:
             rows = sum(1 for table in Table if table for _ in stored.scan(table, b""))
             rebuild(states, context, stored, advance, lost.append)
@@ -84,11 +84,11 @@ def salvage(states: States, number: int, origin: Origin, advance: Advance) -> Sa
     finally:
         store.discard()
         shutil.rmtree(folder)
-    listed = [Lost(number, each) for each in dict.fromkeys(lost)]
-    return Salvaged(replayer.machine.applied_index, context.stamp_ms, rows, listed, damaged)
+    listed = [LostObject(number, each) for each in dict.fromkeys(lost)]
+    return SalvageResult(replayer.machine.applied_index, context.stamp_ms, rows, listed, damaged)
 
 
-def _copy_rows(path: Path, store: Store, advance: Advance) -> list[Hole]:
+def _copy_rows(path: Path, store: Store, advance: Advance) -> list[LostRange]:
     metas: tuple[bytes, ...] = ()
     with suppress(OSError, CorruptState):
         metas = read_metas(path.parent)
@@ -107,6 +107,6 @@ def _copy_rows(path: Path, store: Store, advance: Advance) -> list[Hole]:
                     count += 1
             advance(0)
     return [
-        Hole(table, file.full_key(table, first), last and file.full_key(table, last))
+        LostRange(table, file.full_key(table, first), last and file.full_key(table, last))
         for table, first, last in file.holes
     ]

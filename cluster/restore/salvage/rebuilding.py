@@ -17,7 +17,7 @@ from cluster.primitives.view import View
 from cluster.restore.move_data import move_data, move_settings
 from cluster.restore.move_runs import RunMover
 from cluster.restore.moving import Move
-from cluster.restore.offline import Offline
+from cluster.restore.offline import OfflineCaller
 from cluster.restore.salvage.losses import run_name
 from cluster.restore.salvage.replaying import INCONSISTENT
 from cluster.restore.states import States
@@ -29,11 +29,11 @@ from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.export import Row
 
 
-class _InPlace(Move):
+class _InPlaceMove(Move):
     """From one partition into a new state of the same."""
 
     def __init__(
-        self, view: View, new: Offline, advance: Advance, lose: Callable[[str], None]
+        self, view: View, new: OfflineCaller, advance: Advance, lose: Callable[[str], None]
     ) -> None:
         super().__init__([view], new, lambda _: advance(0))
         self.keeps_slots = True
@@ -51,7 +51,7 @@ class _InPlace(Move):
 
 
 class _Runs(RunMover):
-    _move: _InPlace
+    _move: _InPlaceMove
 
     def run_rows(self, source: int) -> Iterator[tuple[Any, ...]]:
         """Without the index that an export follows."""
@@ -80,10 +80,10 @@ def rebuild(
     number = old.posts.partition
     entry = Entry(1, 1, bytes([LEVEL_KIND]) + encode_level(old.level, release_of(old.level)))
     states.add(number).apply([entry], entry.index)
-    new = Offline(states, [number])
+    new = OfflineCaller(states, [number])
     new.now_ms = old.stamp_ms
     new.apply(number)
-    move = _InPlace(View(txn, old.stamp_ms, None, level=old.level), new, advance, lose)
+    move = _InPlaceMove(View(txn, old.stamp_ms, None, level=old.level), new, advance, lose)
     move.add(number, partial(_continue, old, txn))
     move_settings(move, 0, txn)
     move_data(move, 0, txn)
@@ -95,7 +95,7 @@ def rejoin_callers(states: States) -> None:
     """A rebuilt run has lost its callers in other partitions. One whose child was dropped calls
     again."""
     for number in range(states.partition_count):
-        with Offline(states, [number]).changing(number) as context:
+        with OfflineCaller(states, [number]).changing(number) as context:
             for key in [key for key, _ in context.txn.scan(Table.RUNS, b"")]:
                 join_children(context, key)
 

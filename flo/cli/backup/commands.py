@@ -7,8 +7,8 @@ from pathlib import Path
 import click
 
 from flo._backup.checking import Verifier
-from flo._backup.following import Follower
-from flo._backup.manifests import Cut
+from flo._backup.following import ContinuousBackup
+from flo._backup.manifests import RestorePoint
 from flo._backup.recorder import Recorder
 from flo._backup.source import Source
 from flo._backup.target import Target
@@ -16,7 +16,7 @@ from flo._rpc.endpoints import parse_endpoints
 from flo._util.display import escaped, moment, size
 from flo._util.system import on_stop_signals
 from flo.cli.backup.reading import check, list_sets
-from flo.cli.backup.shared import DIRECTORY, Meter, failures, has_server, warn
+from flo.cli.backup.shared import DIRECTORY, ProgressMeter, failures, has_server, warn
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.groups import Group
@@ -78,8 +78,12 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
 
     async def work(client: FloClient) -> int:
         source = await _source_of(client, settings)
-        with failures(settings, directory), Target(directory) as target, Meter("copied") as meter:
-            teller = _Teller(settings, meter)
+        with (
+            failures(settings, directory),
+            Target(directory) as target,
+            ProgressMeter("copied") as meter,
+        ):
+            teller = _BackupReporter(settings, meter)
             recorder = _recorder(source, target, meter, teller)
             cut = await recorder.create()
             deleted = 0 if keep is None else await recorder.remove_before(cut.at_ms - keep)
@@ -140,9 +144,13 @@ def follow(settings: Settings, directory: Path, every: int, keep: int) -> None:
 
     async def record(client: FloClient) -> None:
         source = await _source_of(client, settings)
-        with failures(settings, directory), Target(directory) as target, Meter("copied") as meter:
-            teller = _Teller(settings, meter)
-            await Follower(
+        with (
+            failures(settings, directory),
+            Target(directory) as target,
+            ProgressMeter("copied") as meter,
+        ):
+            teller = _BackupReporter(settings, meter)
+            await ContinuousBackup(
                 source,
                 target,
                 _recorder(source, target, meter, teller),
@@ -197,7 +205,9 @@ async def _source_of(client: FloClient, settings: Settings) -> Source:
     return source
 
 
-def _recorder(source: Source, target: Target, meter: Meter, teller: "_Teller") -> Recorder:
+def _recorder(
+    source: Source, target: Target, meter: ProgressMeter, teller: "_BackupReporter"
+) -> Recorder:
     verifier = Verifier()
     if has_server():
         from cluster.restore.verifying import RestoringVerifier
@@ -206,23 +216,23 @@ def _recorder(source: Source, target: Target, meter: Meter, teller: "_Teller") -
     return Recorder(source, target, meter.advance, teller.warn, verifier)
 
 
-def _bytes(cut: Cut) -> int:
+def _bytes(cut: RestorePoint) -> int:
     return sum(nbytes for _, nbytes in cut.files)
 
 
-def _document(cut: Cut) -> dict[str, object]:
+def _document(cut: RestorePoint) -> dict[str, object]:
     return {"manifest": str(cut.path), "at_ms": cut.at_ms, "bytes": _bytes(cut)}
 
 
-class _Teller:
+class _BackupReporter:
     """Prints each cut, and each trouble once until the next cut."""
 
-    def __init__(self, settings: Settings, meter: Meter) -> None:
+    def __init__(self, settings: Settings, meter: ProgressMeter) -> None:
         self._format = settings.output_format
         self._meter = meter
         self._told: set[str] = set()
 
-    def stored(self, cut: Cut) -> None:
+    def stored(self, cut: RestorePoint) -> None:
         self._told.clear()
         self._meter.restart()
         kind = "log" if cut.previous else f"snapshots in {cut.path.parent}"

@@ -16,7 +16,15 @@ from flo._backup.files import Advance, BackupError, DamagedError
 from flo._backup.manifests import read_manifest, time_of
 from flo._backup.sets import chain_to, choose, finished_sets, is_lost
 from flo._util.display import moment, size
-from flo.cli.backup.shared import DIRECTORY, Meter, at_option, fail, failures, has_server, warn
+from flo.cli.backup.shared import (
+    DIRECTORY,
+    ProgressMeter,
+    at_option,
+    fail,
+    failures,
+    has_server,
+    warn,
+)
 from flo.cli.common import output
 from flo.cli.common.settings import Settings, global_options, pass_settings
 
@@ -92,7 +100,7 @@ def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) 
         sets = finished_sets(directory) if at is None else [chain_to(choose(directory, at))]
         sizes = [_bytes_of(each) for each in sets]
         compared: list[int] = []
-        with Meter("checked", sum(sizes) * (1 + restores)) as meter:
+        with ProgressMeter("checked", sum(sizes) * (1 + restores)) as meter:
             found = _faults(sets, meter.advance, compared if restores else None, is_required=replay)
             faults = list(islice(found, _FAULTS_MAX + 1))
         if faults:

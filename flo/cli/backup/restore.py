@@ -12,7 +12,7 @@ from flo._backup.files import Advance
 from flo._backup.manifests import CONTROL, PARTITIONS_MAX
 from flo.cli.backup.reading import ADVICE
 from flo.cli.backup.restore_report import print_report
-from flo.cli.backup.shared import DIRECTORY, Meter, at_option, failures, warn
+from flo.cli.backup.shared import DIRECTORY, ProgressMeter, at_option, failures, warn
 from flo.cli.common import output
 from flo.cli.common.credentials import SECRET_FLAG
 from flo.cli.common.progress import Progress
@@ -171,7 +171,7 @@ def _members(text: str) -> "tuple[Member, ...]":
 @contextmanager
 def _stage(what: str, total: int, things: str) -> Iterator[Advance]:
     if things == "bytes":
-        with Meter(what, total) as meter:
+        with ProgressMeter(what, total) as meter:
             yield meter.advance
         return
     progress = Progress(what, things=things)

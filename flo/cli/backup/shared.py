@@ -88,7 +88,7 @@ def at_option(command: _C) -> _C:
     )(command)
 
 
-class Meter:
+class ProgressMeter:
     """Shows the bytes that are done until its block ends; `advance` counts them."""
 
     def __init__(self, what: str, total: int = 0) -> None:
@@ -97,7 +97,7 @@ class Meter:
         self._of = f" of {total // _MIB:,}" * (total >= _MIB)
         self.nbytes = 0
 
-    def __enter__(self) -> "Meter":
+    def __enter__(self) -> "ProgressMeter":
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -9,7 +9,7 @@ import click
 from flo.cli.cluster import calls as cluster_calls
 from flo.cli.cluster import overview
 from flo.cli.cluster import steps as cluster_steps
-from flo.cli.cluster.wait import Follower, Goal, follow
+from flo.cli.cluster.wait import ClusterPoller, Goal, follow
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.output import EXIT_FAILED, EXIT_OK
@@ -35,7 +35,7 @@ _machine_option = click.option(
 )
 
 
-class Words(NamedTuple):
+class ResultMessages(NamedTuple):
     """What a command prints when the cluster has taken it, and after `--wait`."""
 
     taken: str
@@ -71,7 +71,7 @@ def remove(settings: Settings, node: int, *, machine: bool, dry_run: bool, wait:
     """
     order = MembersChange(wire.REMOVE, node, is_dry=dry_run)
     who = f"the machine of node {node}" if machine else f"node {node}"
-    words = Words(f"{who} is leaving", f"{who} is removed")
+    words = ResultMessages(f"{who} is leaving", f"{who} is removed")
     _run(settings, order, words, Goal(gone=node) if wait else None, machine=machine)
 
 
@@ -95,7 +95,9 @@ def set_command(settings: Settings, pairs: tuple[str, ...], *, dry_run: bool, wa
     Example: flo cluster set replication=3 node.3.zone=b --dry-run
     """
     order = _read_settings(pairs)._replace(is_dry=dry_run)
-    _run(settings, order, Words(f"set {' '.join(pairs)}"), Goal(plan=True) if wait else None)
+    _run(
+        settings, order, ResultMessages(f"set {' '.join(pairs)}"), Goal(plan=True) if wait else None
+    )
 
 
 @click.command("drain")
@@ -124,9 +126,9 @@ def drain(
     """
     order = MembersChange(wire.UNDRAIN if undo else wire.DRAIN, node, is_dry=dry_run)
     who = f"the machine of node {node}" if machine else f"node {node}"
-    words, goal = Words(f"{who} is draining", f"{who} leads nothing"), Goal(idle=node)
+    words, goal = ResultMessages(f"{who} is draining", f"{who} leads nothing"), Goal(idle=node)
     if undo:
-        words, goal = Words(f"{who} is active", "the leaders are back"), Goal(leaders=True)
+        words, goal = ResultMessages(f"{who} is active", "the leaders are back"), Goal(leaders=True)
     _run(settings, order, words, goal if wait else None, machine=machine)
 
 
@@ -148,7 +150,7 @@ def rebalance(settings: Settings, *, dry_run: bool, wait: bool) -> None:
     Example: flo cluster rebalance --dry-run
     """
     order, goal = MembersChange(wire.REBALANCE, is_dry=dry_run), Goal(plan=True, leaders=True)
-    _run(settings, order, Words("there is a new plan"), goal if wait else None)
+    _run(settings, order, ResultMessages("there is a new plan"), goal if wait else None)
 
 
 @click.command("upgrade")
@@ -189,9 +191,9 @@ def upgrade(settings: Settings, /, **flags: bool) -> None:
         "hold": (wire.HOLD, "the level is held"),
         "resume": (wire.RESUME, "the level is not held"),
     }[chosen[0]]
-    words = Words(taken, "all partitions have the newest level")
+    words = ResultMessages(taken, "all partitions have the newest level")
     if flags["hold"] and goal is not None:
-        words, goal = Words(taken, "the hold is in force"), Goal()
+        words, goal = ResultMessages(taken, "the hold is in force"), Goal()
     _run(settings, MembersChange(action, is_dry=flags["dry_run"]), words, goal)
 
 
@@ -217,7 +219,7 @@ def wait_command(settings: Settings, *, leaders: bool) -> None:
     """
 
     async def work(client: FloClient) -> int:
-        follower = Follower(client, Goal(plan=True, leaders=leaders, level=True))
+        follower = ClusterPoller(client, Goal(plan=True, leaders=leaders, level=True))
         if not await follow(settings, follower) or follower.state is None:
             return EXIT_FAILED
         nodes = [each.node for each in follower.state.nodes]
@@ -266,7 +268,7 @@ def _read_settings(pairs: tuple[str, ...]) -> MembersChange:
 def _run(
     settings: Settings,
     order: MembersChange,
-    words: Words,
+    words: ResultMessages,
     goal: Goal | None,
     *,
     machine: bool = False,
@@ -277,7 +279,7 @@ def _run(
 
     async def work(client: FloClient) -> int:
         siblings = await _siblings(client, order.node) if machine else ()
-        follower = Follower(client, (goal or Goal())._replace(siblings=siblings))
+        follower = ClusterPoller(client, (goal or Goal())._replace(siblings=siblings))
         if goal is not None:
             # It learns the other nodes while the one that it talks to is surely there.
             follower.state = await cluster_calls.read(client)
@@ -314,7 +316,7 @@ async def _siblings(client: FloClient, node: int) -> tuple[int, ...]:
     return ()
 
 
-def _print_change(changed: MembersChanged, words: Words, *, is_dry: bool) -> None:
+def _print_change(changed: MembersChanged, words: ResultMessages, *, is_dry: bool) -> None:
     if is_dry and changed.steps:
         cluster_steps.print_steps(changed.steps)
         echo()
@@ -332,7 +334,7 @@ def _print_change(changed: MembersChanged, words: Words, *, is_dry: bool) -> Non
 
 
 async def _show_level(client: FloClient, settings: Settings, goal: Goal | None) -> int:
-    if goal is not None and not await follow(settings, Follower(client, goal)):
+    if goal is not None and not await follow(settings, ClusterPoller(client, goal)):
         return EXIT_FAILED
     state = await cluster_calls.read(client)
     if settings.output_format == "json":

@@ -16,7 +16,7 @@ from flo.exceptions import FloError, ProtocolError
 
 if TYPE_CHECKING:
     from cluster.findings import Finding, Plan
-    from cluster.findings.cluster_view import Known, Vitals
+    from cluster.findings.cluster_view import ClusterView, NodeHealth
 
 Object: TypeAlias = Mapping[str, object]
 
@@ -290,11 +290,11 @@ def problems(views: Views, all_partitions: Iterable[Partition]) -> list[str]:
     return [each.sentence for each in find(views, all_partitions)]
 
 
-def _known(views: Views, all_partitions: Iterable[Partition]) -> "Known":
+def _known(views: Views, all_partitions: Iterable[Partition]) -> "ClusterView":
     from cluster.findings import cluster_view as knowledge
 
     members = {number(e, "id"): e for e in nodes(best_informed(views))} if views.first else {}
-    return knowledge.Known(
+    return knowledge.ClusterView(
         [
             knowledge.Node(
                 node,
@@ -340,7 +340,7 @@ def pending_upgrade(views: Views) -> str | None:
     return str(said[0]) if said else None
 
 
-def newest_cut(views: Views) -> "Vitals":
+def newest_cut(views: Views) -> "NodeHealth":
     """The vitals of the node that knows most about the last backup."""
     from cluster.findings import cluster_view as knowledge
 

@@ -41,14 +41,14 @@ class Goal(NamedTuple):
     """The nodes on its machine, if the same is asked of them."""
 
 
-class Left(NamedTuple):
+class RemainingWork(NamedTuple):
     """What separates a cluster from a goal."""
 
     steps: int
     text: str
 
 
-def left_of_plan(goal: Goal, state: MembersState) -> Left | None:
+def left_of_plan(goal: Goal, state: MembersState) -> RemainingWork | None:
     leaving = [
         each.node
         for each in state.nodes
@@ -68,30 +68,32 @@ def left_of_plan(goal: Goal, state: MembersState) -> Left | None:
     }
     away = [each.node for each in state.nodes if each.node in needed and not each.is_connected]
     words += [f"node {node} is unreachable" for node in away if node not in leaving]
-    return Left(len(moving) + len(leaving), ", ".join(words))
+    return RemainingWork(len(moving) + len(leaving), ", ".join(words))
 
 
 def left_of_replicas(
     goal: Goal, state: MembersState, partitions: list[overview.Partition]
-) -> Left | None:
+) -> RemainingWork | None:
     """What only the nodes with the replicas know."""
     level = state.newest_level if goal.level and not goal.plan else state.wanted_level
     low = [each for each in partitions if _level_of(each) < level] if goal.level else []
     if low:
-        return Left(len(low), f"{counted(len(low), 'partition')} below level {level}")
+        return RemainingWork(len(low), f"{counted(len(low), 'partition')} below level {level}")
     for idle in (goal.idle, *goal.siblings) if goal.idle else ():
         leaders = [each.leader for each in partitions if each.has_leader]
         is_there = any(each.node == idle and each.is_connected for each in state.nodes)
         led = [*leaders, state.control_leader].count(idle) * is_there
         if led:
-            return Left(led, f"node {idle} leads {counted(led, 'partition')}")
+            return RemainingWork(led, f"node {idle} leads {counted(led, 'partition')}")
     able = {each.node for each in state.nodes if each.state == "active" and each.is_connected}
     astray = [
         each
         for each in partitions
         if goal.leaders and state.leaders[each.number] in able - {each.leader}
     ]
-    return Left(len(astray), f"{counted(len(astray), 'leader')} to move") if astray else None
+    return (
+        RemainingWork(len(astray), f"{counted(len(astray), 'leader')} to move") if astray else None
+    )
 
 
 def _level_of(partition: overview.Partition) -> int:
@@ -99,7 +101,7 @@ def _level_of(partition: overview.Partition) -> int:
     return min(levels, default=0)
 
 
-class Follower:
+class ClusterPoller:
     """Asks whichever node answers, as the one that it began with may be the one that leaves."""
 
     def __init__(self, client: FloClient, goal: Goal) -> None:
@@ -107,14 +109,14 @@ class Follower:
         self._goal = goal
         self.state: MembersState | None = None
 
-    async def look(self) -> Left | None:
+    async def look(self) -> RemainingWork | None:
         """None at the goal. Raises FloError if the first look fails, or the key is refused."""
         goal, state = self._goal, await self._read()
         if state is None:
-            return Left(0, "no node answers")
+            return RemainingWork(0, "no node answers")
         self.state = state
         if not state.is_current:
-            return Left(0, "the control partition has no leader")
+            return RemainingWork(0, "the control partition has no leader")
         left = left_of_plan(goal, state)
         has_level = goal.level and (state.wanted_level > 0 or not goal.plan)
         if left is not None or not (goal.leaders or goal.idle or has_level):
@@ -122,7 +124,7 @@ class Follower:
         try:
             views = await overview.ask_all(self._client, timeout_ms=NODE_TIMEOUT_MS)
         except FloError:
-            return Left(0, "no node answers")
+            return RemainingWork(0, "no node answers")
         partitions = [each for each in overview.partitions(views) if each.number != CONTROL]
         return left_of_replicas(goal, state, partitions)
 
@@ -145,10 +147,10 @@ class Follower:
         return state
 
 
-async def follow(settings: Settings, follower: Follower) -> bool:
+async def follow(settings: Settings, follower: ClusterPoller) -> bool:
     """False, after an error message, if `--timeout` was given and has run out."""
     limit_s = settings.timeout_ms / 1000 if "client.timeout_ms" in settings.flags else None
-    progress, left = _Progress(settings), Left(0, "no node answers")
+    progress, left = _Progress(settings), RemainingWork(0, "no node answers")
     try:
         with suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
@@ -183,7 +185,7 @@ class _Progress:
         self._text = ""
         self._next_s = 0.0
 
-    def show(self, left: Left) -> None:
+    def show(self, left: RemainingWork) -> None:
         if left.steps:
             self._total = max(self._total, left.steps)
             self._done = self._total - left.steps

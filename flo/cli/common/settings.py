@@ -23,7 +23,14 @@ from flo.cli.common.credentials import (
 from flo.cli.common.parameters import TAKES_UNITS
 from flo.cli.common.terminal import echo
 from flo.cli.config.errors import ConfigurationError
-from flo.cli.config.load import DEFAULT, Configuration, Given, load, settings_of, unknown_variables
+from flo.cli.config.load import (
+    DEFAULT,
+    Configuration,
+    SettingSources,
+    load,
+    settings_of,
+    unknown_variables,
+)
 from flo.cli.config.setting import Kind, Setting
 from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, KEY_ENVIRONMENT
 from flo.client import FloClient
@@ -67,11 +74,11 @@ class Settings:
             cluster_identity=self.cluster_identity,
         )
 
-    def given(self, flags: dict[str, str | None] | None = None) -> Given:
+    def given(self, flags: dict[str, str | None] | None = None) -> SettingSources:
         """The sources for the settings loader, including the command's own flags."""
         own = {place: value for place, value in (flags or {}).items() if value is not None}
         before = {"node.secret_file": self.key_flags.get(SECRET_FLAG)}
-        return Given({**before, **self.flags, **own}, os.environ, self.config_file)
+        return SettingSources({**before, **self.flags, **own}, os.environ, self.config_file)
 
 
 def global_options(command: _C) -> _C:

@@ -10,23 +10,23 @@ from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, KEY_ENVIRONMEN
 from flo.cli.config.values import ValueProblemError, from_text, from_toml
 
 if TYPE_CHECKING:
-    from flo.cli.config.file import InFile
+    from flo.cli.config.file import FileValue
 
 DEFAULT = "default"
 
 
-class Chosen(NamedTuple):
+class ResolvedValue(NamedTuple):
     """The effective value and its source: "--listen", "FLO_LISTEN", "flo.toml, line 3"."""
 
     value: Value | None
     source: str
 
 
-Configuration: TypeAlias = Mapping[str, Chosen]
+Configuration: TypeAlias = Mapping[str, ResolvedValue]
 """By place in the file, such as "node.listen"."""
 
 
-class Given(NamedTuple):
+class SettingSources(NamedTuple):
     """The sources of settings, apart from the file that they name."""
 
     flags: Mapping[str, str | None]
@@ -36,7 +36,7 @@ class Given(NamedTuple):
     """The value of --config."""
 
 
-def load(tables: Iterable[str], given: Given) -> Configuration:
+def load(tables: Iterable[str], given: SettingSources) -> Configuration:
     """Loads the settings of these tables, and checks all names in the file.
 
     An empty environment variable counts as unset. Raises ConfigurationError.
@@ -48,22 +48,22 @@ def load(tables: Iterable[str], given: Given) -> Configuration:
     }
 
 
-def _choose(setting: Setting, given: Given, in_file: "InFile | None") -> Chosen:
+def _choose(setting: Setting, given: SettingSources, in_file: "FileValue | None") -> ResolvedValue:
     """Later sources override earlier ones; an invalid value is refused even if it is overridden."""
-    chosen = Chosen(setting.default, DEFAULT)
+    chosen = ResolvedValue(setting.default, DEFAULT)
     flag = given.flags.get(setting.place)
     variable = given.environment.get(setting.environment)
     name = ""
     try:
         if in_file is not None:
             name = f"{in_file.where}: {setting.place}"
-            chosen = Chosen(from_toml(setting, in_file.value), in_file.where)
+            chosen = ResolvedValue(from_toml(setting, in_file.value), in_file.where)
         if variable:
             name = setting.environment
-            chosen = Chosen(from_text(setting, variable), name)
+            chosen = ResolvedValue(from_text(setting, variable), name)
         if flag is not None:
             name = setting.flag
-            chosen = Chosen(from_text(setting, flag), name)
+            chosen = ResolvedValue(from_text(setting, flag), name)
     except ValueProblemError as error:
         raise ConfigurationError(f"{name} {error}") from error
     return chosen
@@ -74,7 +74,7 @@ def settings_of(tables: Iterable[str]) -> list[Setting]:
     return [setting for setting in SETTINGS if setting.table in wanted]
 
 
-def _read_file(given: Given) -> "Mapping[str, InFile]":
+def _read_file(given: SettingSources) -> "Mapping[str, FileValue]":
     path, named_by = given.config_file, CONFIG_FLAG
     if path is None:
         path, named_by = given.environment.get(CONFIG_ENVIRONMENT), CONFIG_ENVIRONMENT

@@ -25,7 +25,7 @@ from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo
 from flo.cli.import_redis.copying import Copier
 from flo.cli.import_redis.gaps import gaps
-from flo.cli.import_redis.ledger import Ledger
+from flo.cli.import_redis.ledger import KeyOutcomes
 from flo.cli.import_redis.reading import Reader
 from flo.cli.import_redis.servers import PASSWORD_VARIABLE, ImportFailedError, Server, parse_url
 from flo.client import FloClient
@@ -86,7 +86,7 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
             stack.callback(target.close)
             for gap in gaps(source, target, info, routes):
                 warn(gap)
-            ledger = stack.enter_context(closing(Ledger()))
+            ledger = stack.enter_context(closing(KeyOutcomes()))
             each_key = _Pass(source, target, ledger, selection)
             each_key.run(routes, comparing=False)
             # A database that was empty may have keys by now.
@@ -203,7 +203,7 @@ class _Pass(NamedTuple):
 
     source: Server
     target: Server
-    ledger: Ledger
+    ledger: KeyOutcomes
     selection: Selection
 
     def run(self, routes: dict[int, str], *, comparing: bool) -> None:
@@ -227,7 +227,7 @@ class _Pass(NamedTuple):
             progress.clear()
 
 
-def _print_result(settings: Settings, address: str, ledger: Ledger) -> int:
+def _print_result(settings: Settings, address: str, ledger: KeyOutcomes) -> int:
     problems: list[dict[str, object]] = []
     for database, cause, count in ledger.causes(_CAUSES_MAX):
         keys = ledger.keys_with(database, cause, _NAMED_MAX)

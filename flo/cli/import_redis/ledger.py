@@ -17,7 +17,7 @@ class Entry(NamedTuple):
     """Why the key is not in the cluster as it is in the source; empty if it is."""
 
 
-class Ledger:
+class KeyOutcomes:
     def __init__(self) -> None:
         # Without a name, SQLite unlinks its file as soon as it has opened it.
         self._file = sqlite3.connect("")

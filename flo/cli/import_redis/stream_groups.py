@@ -11,7 +11,7 @@ from flo.cli.import_redis.servers import Command, Reply, Server
 _GONE = ("no such key", "NOGROUP")
 
 
-class _Fact(NamedTuple):
+class _CommandTemplate(NamedTuple):
     """The words of a command before and after the key."""
 
     name: Command
@@ -57,28 +57,30 @@ def _create_empty(source: Server, key: Key, name: bytes) -> list[Command]:
     return [("XGROUP", "CREATE", name, "x", 0, "MKSTREAM"), ("XGROUP", "DESTROY", name, "x")]
 
 
-def _facts(server: Server, key: Key) -> Iterator[list[_Fact]]:
+def _facts(server: Server, key: Key) -> Iterator[list[_CommandTemplate]]:
     groups = map(_by_name, _ask(server, key, "XINFO", "GROUPS", key.name))
     for group, last in sorted((each[b"name"], each[b"last-delivered-id"]) for each in groups):
-        yield [_Fact(("XGROUP", "CREATE"), (group, last))]
+        yield [_CommandTemplate(("XGROUP", "CREATE"), (group, last))]
         consumers = map(_by_name, _ask(server, key, "XINFO", "CONSUMERS", key.name, group))
         names = sorted(each[b"name"] for each in consumers)
         for at in range(0, len(names), COUNT):
             yield [
-                _Fact(("XGROUP", "CREATECONSUMER"), (group, each))
+                _CommandTemplate(("XGROUP", "CREATECONSUMER"), (group, each))
                 for each in names[at : at + COUNT]
             ]
         yield from _pending(server, key, group)
 
 
-def _pending(server: Server, key: Key, group: bytes) -> Iterator[list[_Fact]]:
+def _pending(server: Server, key: Key, group: bytes) -> Iterator[list[_CommandTemplate]]:
     """Without those whose entries are deleted, which nobody can claim."""
     cursor = 0
     while True:
         page = _ask(server, key, "XPENDING", key.name, group, id_at(cursor), "+", COUNT)
         entries = server.send([("XRANGE", key.name, row[0], row[0]) for row in page])
         yield [
-            _Fact(("XCLAIM",), (group, holder, 0, of, "RETRYCOUNT", count, "FORCE", "JUSTID"), idle)
+            _CommandTemplate(
+                ("XCLAIM",), (group, holder, 0, of, "RETRYCOUNT", count, "FORCE", "JUSTID"), idle
+            )
             for (of, holder, idle, count), entry in zip(page, entries, strict=True)
             if entry
         ]

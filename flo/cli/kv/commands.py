@@ -239,7 +239,7 @@ def list_keys(settings: Settings, prefix: str, limit: int, *, keys_only: bool, s
     \b
     Example: flo kv list user: --keys-only
     """
-    wanted = listing.Wanted(prefix, limit, keys_only=keys_only, stale=stale)
+    wanted = listing.ListQuery(prefix, limit, keys_only=keys_only, stale=stale)
 
     async def work(client: FloClient) -> int:
         if settings.output_format == "json":

@@ -15,7 +15,7 @@ from flo.wire.status import Reason
 _SILENCE_S = 1.0
 
 
-class Wanted(NamedTuple):
+class ListQuery(NamedTuple):
     """What to list."""
 
     prefix: str
@@ -32,7 +32,7 @@ class Page(NamedTuple):
     more: bool
 
 
-async def print_as_lines(client: FloClient, wanted: Wanted) -> None:
+async def print_as_lines(client: FloClient, wanted: ListQuery) -> None:
     """Prints each page as it arrives, and keeps only one in memory."""
     # If the lines go to a terminal, they show the progress themselves.
     progress = Progress(shown=output.is_terminal("stderr") and not output.is_terminal("stdout"))
@@ -49,7 +49,7 @@ async def print_as_lines(client: FloClient, wanted: Wanted) -> None:
     output.print_more(wanted.limit, "keys", more=more)
 
 
-async def print_as_json(client: FloClient, wanted: Wanted) -> None:
+async def print_as_json(client: FloClient, wanted: ListQuery) -> None:
     """Prints one object after the last page."""
     progress = Progress(shown=output.is_terminal("stderr"))
     names: list[str] = []
@@ -65,7 +65,7 @@ async def print_as_json(client: FloClient, wanted: Wanted) -> None:
     output.print_json({**listed, "more": more})
 
 
-async def pages(client: FloClient, wanted: Wanted) -> AsyncIterator[Page]:
+async def pages(client: FloClient, wanted: ListQuery) -> AsyncIterator[Page]:
     """Yields pages until the limit or the last key."""
     left = wanted.limit
     cursor: bytes | None = None

@@ -25,7 +25,7 @@ _MEMORY_MIN, _MEMORY_MAX = 1 << 20, 1 << 44
 _COLOURS = {"active": "green", "draining": "yellow", "unhealthy": "red"}
 
 
-class _Given(TypedDict):
+class _CommandOptions(TypedDict):
     target: str
     concurrency: int
     labels: dict[str, object]
@@ -114,7 +114,7 @@ def _memory_limit(_ctx: click.Context, _param: click.Parameter, value: str | Non
 )
 @global_options
 @pass_settings
-def start(settings: Settings, worker_id: str | None, **given: Unpack[_Given]) -> None:
+def start(settings: Settings, worker_id: str | None, **given: Unpack[_CommandOptions]) -> None:
     """Serve the functions of a flo.App until SIGTERM or Ctrl-C.
 
     MODULE is imported from the current directory or Python's path. The app runs in child processes,

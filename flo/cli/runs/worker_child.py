@@ -12,11 +12,11 @@ from flo.cli.runs.worker_options import Assignment
 from flo.cli.runs.worker_state import (
     OVERDUE_AFTER_S,
     TICK_S,
+    AppProfile,
     Field,
-    Held,
-    Order,
-    Profile,
+    LeaseRow,
     SharedState,
+    SupervisorCommand,
 )
 from flo.wire.messages.run_ids import format_id
 
@@ -35,7 +35,7 @@ class Child:
         """Starts the process. Raises OSError."""
         self.state = state
         self.is_retiring = False
-        self.profile: Profile | None = None
+        self.profile: AppProfile | None = None
         self.blocked_s = 0.0
         """Counted in looks, so that a freeze of the supervisor adds nothing."""
         self.kill_reason: str | None = None
@@ -70,12 +70,12 @@ class Child:
         self._pulse = fields[Field.PULSE]
         self.profile = self.profile or self.state.profile()
 
-    def order(self, order: Order) -> None:
+    def order(self, order: SupervisorCommand) -> None:
         """Has it end after the work that has begun."""
         self.is_retiring = True
         self.state.fields[Field.ORDER] = order
         # The app may have its own handler. On Windows this would be a kill.
-        if not self.is_loaded or (order is Order.STOP and IS_POSIX):
+        if not self.is_loaded or (order is SupervisorCommand.STOP and IS_POSIX):
             self.process.terminate()
 
     def pass_signal(self, number: int) -> None:
@@ -111,11 +111,11 @@ class Child:
         is_over = self.is_blocked or self._done_s >= _EXIT_S
         return _still_runs(late[0]) if self.is_retiring and is_over else None
 
-    def _is_given_up(self, held: Held, now: float, patience_s: float) -> bool:
+    def _is_given_up(self, held: LeaseRow, now: float, patience_s: float) -> bool:
         if held.overdue_at < inf:
             return held.overdue_at <= now
         return self.blocked_s >= max(patience_s, held.lease_ms / 1000)
 
 
-def _still_runs(held: Held) -> str:
+def _still_runs(held: LeaseRow) -> str:
     return f"run {format_id(held.run)} has timed out, and its code has not returned"

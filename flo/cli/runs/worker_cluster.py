@@ -8,17 +8,17 @@ from time import monotonic
 from flo._worker.loop import LEAVE_S
 from flo.cli.runs.worker_child import Child
 from flo.cli.runs.worker_leases import LeaseRenewer
-from flo.cli.runs.worker_state import TICK_S, Field, Held, Profile
+from flo.cli.runs.worker_state import TICK_S, AppProfile, Field, LeaseRow
 from flo.client import FloClient
 from flo.exceptions import FloError
-from flo.functions._runtime.presence import Listing
+from flo.functions._runtime.presence import WorkerRegistration
 
 _CONNECT_EVERY_S = 0.25
 _UNSERVED_S = 10.0
 """Without a serving process for so long, the worker sends no more heartbeats."""
 
 
-class ClusterSide:
+class SupervisorClient:
     """All processes are one worker to the cluster, with one id and one heartbeat."""
 
     def __init__(
@@ -29,8 +29,8 @@ class ClusterSide:
         self._children = children
         self._drain = drain
         self._renewer = LeaseRenewer(self._gateway, worker.encode(errors="replace"))
-        self._profile: Profile | None = None
-        self._listing: Listing | None = None
+        self._profile: AppProfile | None = None
+        self._listing: WorkerRegistration | None = None
         self._serving: list[asyncio.Task[None]] = []
         self._endings: set[asyncio.Task[None]] = set()
         self.is_stopping = False
@@ -63,7 +63,7 @@ class ClusterSide:
                         each.state.fields[Field.IS_LISTED] = each.profile is not None
                 await asyncio.sleep(TICK_S)
 
-    def end(self, held: Sequence[Held], *, counts: bool) -> None:
+    def end(self, held: Sequence[LeaseRow], *, counts: bool) -> None:
         """Lets others take the runs of a process that has ended."""
         if held and self._client.is_connected:
             ending = asyncio.create_task(self._renewer.end(held, counts=counts))
@@ -78,10 +78,10 @@ class ClusterSide:
                 if self._listing is not None:
                     await self._listing.leave()
 
-    def _serve(self, tasks: asyncio.TaskGroup, profile: Profile) -> None:
+    def _serve(self, tasks: asyncio.TaskGroup, profile: AppProfile) -> None:
         self._stop_serving()
         self._profile = profile
-        self._listing = Listing(
+        self._listing = WorkerRegistration(
             self._gateway, profile.registration, self._load, lambda: self.is_stopping
         )
         work = [
@@ -94,7 +94,7 @@ class ClusterSide:
         while self._serving:
             self._serving.pop().cancel()
 
-    def _held(self) -> Iterator[Held]:
+    def _held(self) -> Iterator[LeaseRow]:
         for each in self._children:
             yield from each.state.held()
 

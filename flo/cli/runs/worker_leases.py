@@ -8,7 +8,7 @@ from math import inf
 from time import monotonic
 
 from flo._rpc.retry_loop import EAGER_PAUSES, insist
-from flo.cli.runs.worker_state import Held, Profile
+from flo.cli.runs.worker_state import AppProfile, LeaseRow
 from flo.exceptions import FloError
 from flo.functions._store import timeout_markers as markers
 from flo.functions._store.gateway import BLOCK_MS, Gateway
@@ -38,7 +38,7 @@ class LeaseRenewer:
         self._ended_at: dict[bytes, float] = {}
         """The runs of processes that have died."""
 
-    async def keep(self, partition: int, held: Callable[[], Iterable[Held]]) -> None:
+    async def keep(self, partition: int, held: Callable[[], Iterable[LeaseRow]]) -> None:
         """Renews the leases of one partition until it is cancelled. Short tasks cost no request."""
         renewed_at: dict[Lease, float] = {}
         while True:
@@ -55,7 +55,7 @@ class LeaseRenewer:
                 await touch(self._gateway, partition, self._worker, due)
                 renewed_at |= dict.fromkeys(due, now)
 
-    async def keep_markers(self, partition: int, held: Callable[[], Iterable[Held]]) -> None:
+    async def keep_markers(self, partition: int, held: Callable[[], Iterable[LeaseRow]]) -> None:
         """Marks timed-out code, which a blocked process cannot do, until it is cancelled. The
         cluster takes a run back a quarter of its lease after the timeout, so there is time."""
         gateway = self._gateway
@@ -75,7 +75,7 @@ class LeaseRenewer:
                     await markers.delete(gateway, partition, marked.pop(lease)[0])
 
     async def keep_unread(
-        self, partition: int, profile: Profile, blocked_s: Callable[[], Sequence[float]]
+        self, partition: int, profile: AppProfile, blocked_s: Callable[[], Sequence[float]]
     ) -> None:
         """A take that was on its way when a process was blocked may have brought runs, which that
         process has not entered in its table. This asks the cluster for them until it is cancelled.
@@ -94,14 +94,14 @@ class LeaseRenewer:
                 living = [each for each in leases if each.run not in self._ended_at]
                 leases -= set(await touch(self._gateway, partition, self._worker, living))
 
-    async def end(self, held: Sequence[Held], *, counts: bool) -> None:
+    async def end(self, held: Sequence[LeaseRow], *, counts: bool) -> None:
         """Lets others take the runs of a process that has ended. If it `counts`, the leases expire,
         so that the cluster treats it as any crash."""
         now = monotonic()
         self._ended_at = {run: at for run, at in self._ended_at.items() if now - at < _ENDED_FOR_S}
         self._ended_at |= {each.run: now for each in held}
 
-        async def end_in(partition: int, rows: list[Held]) -> None:
+        async def end_in(partition: int, rows: list[LeaseRow]) -> None:
             given = (self._gateway, partition, self._worker, [each.lease for each in rows])
             request = partial(touch, *given, ms=_LAST_LEASE_MS, release=not counts)
             with suppress(FloError):  # Then the leases take their time.
@@ -109,14 +109,14 @@ class LeaseRenewer:
 
         await asyncio.gather(*(end_in(*each) for each in self._by_partition(held).items()))
 
-    def _by_partition(self, held: Iterable[Held]) -> dict[int, list[Held]]:
-        found: dict[int, list[Held]] = {}
+    def _by_partition(self, held: Iterable[LeaseRow]) -> dict[int, list[LeaseRow]]:
+        found: dict[int, list[LeaseRow]] = {}
         count = self._gateway.partition_count
         for each in held:
             found.setdefault(partition_of_slot(slot_of_id(each.run), count), []).append(each)
         return found
 
-    async def _search(self, partition: int, profile: Profile) -> set[Lease]:
+    async def _search(self, partition: int, profile: AppProfile) -> set[Lease]:
         gateway = self._gateway
         found: set[Lease] = set()
         for function in await gateway.functions(partition):

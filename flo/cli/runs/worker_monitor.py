@@ -11,11 +11,11 @@ from flo.cli.runs.worker_options import WorkerOptions
 from flo.cli.runs.worker_state import (
     OVERDUE_AFTER_S,
     TICK_S,
+    AppProfile,
     Cause,
     Field,
-    Order,
-    Profile,
     SharedState,
+    SupervisorCommand,
 )
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.host import Host
@@ -86,7 +86,7 @@ class ProcessMonitor:
         registration = presence.registration._replace(max_concurrency=concurrency)
         partitions = {it for each in functions for it in self._host.gateway.partitions_of(each)}
         names = tuple(each._encoded_name for each in functions)
-        self._state.publish(Profile(registration, names, tuple(sorted(partitions))))
+        self._state.publish(AppProfile(registration, names, tuple(sorted(partitions))))
         while not self._state.fields[Field.IS_LISTED]:  # noqa: ASYNC110
             await asyncio.sleep(TICK_S / 4)
         presence.listed.set()
@@ -112,8 +112,8 @@ class ProcessMonitor:
                 fields[Field.LOAD] = min(host.claimed, host.concurrency)
                 self._follow_timeouts(host)
             if order := fields[Field.ORDER]:
-                self.is_stopped |= order == Order.DRAIN
-                self.leave(Cause.SIGNAL if order == Order.STOP else Cause.ORDER)
+                self.is_stopped |= order == SupervisorCommand.DRAIN
+                self.leave(Cause.SIGNAL if order == SupervisorCommand.STOP else Cause.ORDER)
             # A limit below the app's own size must not keep it from working.
             if most and self._has_served and (resident_or_peak_bytes() or 0) > most:
                 self.leave(Cause.MEMORY)

@@ -52,7 +52,7 @@ class Field(IntEnum):
     PROFILE_BYTES = 12
 
 
-class Order(IntEnum):
+class SupervisorCommand(IntEnum):
     WORK = 0
     RETIRE = 1
     DRAIN = 2
@@ -68,7 +68,7 @@ class Cause(IntEnum):
     TIMEOUT = 5
 
 
-class Held(NamedTuple):
+class LeaseRow(NamedTuple):
     """A row of the lease table: a task, or timed-out code that has outlived its task. Times are
     those of `time.monotonic`, which processes share."""
 
@@ -87,7 +87,7 @@ class Held(NamedTuple):
         return Lease(self.run, self.task)
 
 
-class Profile(NamedTuple):
+class AppProfile(NamedTuple):
     """What the supervisor, which does not import the app, needs to know of it."""
 
     registration: WorkerRegister
@@ -169,20 +169,20 @@ class SharedState:
         if at:
             self._memory[at + _ROW.size - len(_NEVER) : at + _ROW.size] = _NEVER
 
-    def held(self) -> list[Held]:
+    def held(self) -> list[LeaseRow]:
         end = _TABLE_AT + self.fields[Field.ROWS] * _ROW.size
-        return [Held(*row) for row in _ROW.iter_unpack(self._memory[_TABLE_AT:end]) if row[1]]
+        return [LeaseRow(*row) for row in _ROW.iter_unpack(self._memory[_TABLE_AT:end]) if row[1]]
 
-    def publish(self, profile: Profile) -> None:
+    def publish(self, profile: AppProfile) -> None:
         data = msgpack.packb(profile)
         self._memory[_PROFILE_AT : _PROFILE_AT + len(data)] = data
         self.fields[Field.PROFILE_BYTES] = len(data)
 
-    def profile(self) -> Profile | None:
+    def profile(self) -> AppProfile | None:
         if not (size := self.fields[Field.PROFILE_BYTES]):
             return None
         data = self._memory[_PROFILE_AT : _PROFILE_AT + size]
         fields, functions, partitions = msgpack.unpackb(data, use_list=False)
         registration = WorkerRegister(*fields)
         served = tuple(WorkerProcess(*each) for each in registration.processes)
-        return Profile(registration._replace(processes=served), functions, partitions)
+        return AppProfile(registration._replace(processes=served), functions, partitions)

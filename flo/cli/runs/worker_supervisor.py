@@ -17,7 +17,7 @@ from flo.cli.common.connecting import access_hint
 from flo.cli.common.processes import ProcessGroup, describe_exit
 from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_child import Child
-from flo.cli.runs.worker_cluster import ClusterSide
+from flo.cli.runs.worker_cluster import SupervisorClient
 from flo.cli.runs.worker_log import open_log
 from flo.cli.runs.worker_options import Assignment, WorkerOptions
 from flo.cli.runs.worker_reload import check_reload, on_changes
@@ -26,8 +26,8 @@ from flo.cli.runs.worker_state import (
     TICK_S,
     Cause,
     Field,
-    Order,
     SharedState,
+    SupervisorCommand,
 )
 from flo.exceptions import FloError
 
@@ -63,7 +63,7 @@ class Supervisor:
         self._options = options
         self._client = settings.client()
         self._group = ProcessGroup(options.processes, self._start)
-        self._cluster = ClusterSide(
+        self._cluster = SupervisorClient(
             self._client, options.worker_id, self._group.members, self._drain
         )
         self._has_loaded = False
@@ -80,7 +80,7 @@ class Supervisor:
         loop = asyncio.get_running_loop()
 
         def stop_soon() -> None:
-            loop.call_soon_threadsafe(self._stop, Order.STOP)
+            loop.call_soon_threadsafe(self._stop, SupervisorCommand.STOP)
 
         with listening(stop_soon), watching(signal.SIGTERM, signal.SIGINT):
             try:
@@ -134,7 +134,7 @@ class Supervisor:
                 child.is_retiring = True
             elif reason := child.overdue():
                 _logger.warning("%s is replaced when its other runs have ended: %s", child, reason)
-                child.order(Order.RETIRE)
+                child.order(SupervisorCommand.RETIRE)
         if monotonic() >= self._kill_at:
             child.kill("the --grace period expired")
         elif reason := child.hangs():
@@ -164,14 +164,14 @@ class Supervisor:
     def _crashed(self, code: int, *, is_fatal: bool) -> None:
         if is_fatal:
             self._code = self._code or code
-            self._stop(Order.RETIRE)
+            self._stop(SupervisorCommand.RETIRE)
         elif pause_s := self._group.backoff.note_crash():
             _logger.warning("the next process starts in %g s", pause_s)
 
     def _drain(self) -> None:
-        self._stop(Order.DRAIN)
+        self._stop(SupervisorCommand.DRAIN)
 
-    def _stop(self, order: Order) -> None:
+    def _stop(self, order: SupervisorCommand) -> None:
         if not self._is_stopping and self._options.grace is not None:
             self._kill_at = monotonic() + self._options.grace / 1000
         self._is_stopping = self._cluster.is_stopping = True
@@ -184,7 +184,7 @@ class Supervisor:
             self._is_proven = self._awaits_change = False
             self._group.backoff.end()
             for child in self._group.members:
-                child.order(Order.RETIRE)
+                child.order(SupervisorCommand.RETIRE)
 
     def _pass_signals(self, child: Child) -> None:
         """Those for which the app has a handler, as for a rotation of its log."""

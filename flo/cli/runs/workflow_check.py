@@ -16,10 +16,10 @@ from flo.cli.common.terminal import echo, echo_unescaped
 from flo.wire.messages.workflow_terms import SOURCE_BYTES_MAX
 
 if TYPE_CHECKING:
-    from cluster.engine.workflows.document import Mistake
+    from cluster.engine.workflows.document import Diagnostic
 
 
-def load_checker() -> Callable[[bytes], list["Mistake"]]:
+def load_checker() -> Callable[[bytes], list["Diagnostic"]]:
     """The engine's check of a definition. It loads the YAML parser, which few commands need.
 
     It also works on Windows. Raises ImportError if another module hides the package `cluster`.

@@ -16,7 +16,7 @@ from flo.cli.stream import group as stream_group
 from flo.cli.stream import groups as stream_groups
 from flo.cli.stream import records
 from flo.cli.stream import settings as stream_settings
-from flo.cli.stream.records import Wanted
+from flo.cli.stream.records import ReadQuery
 from flo.client import FloClient
 from flo.stream_types import StreamAppendOptions, StreamID
 from flo.wire.limits import STREAM_PARTITIONS_MAX
@@ -163,7 +163,7 @@ def read(settings: Settings, stream: str, **options: Unpack[_ReadOptions]) -> No
     limit = options["limit"]
     if limit is None and not options["follow"]:
         limit = _LIMIT_DEFAULT
-    wanted = Wanted(
+    wanted = ReadQuery(
         stream,
         options["start"],
         options["end"],

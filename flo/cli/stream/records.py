@@ -21,7 +21,7 @@ from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.status import Ran, Reason
 
 
-class Wanted(NamedTuple):
+class ReadQuery(NamedTuple):
     """What to read of a stream."""
 
     stream: str
@@ -39,7 +39,7 @@ async def find(client: FloClient, stream: str) -> StreamSummary | None:
     return next((each for each in page.streams if each.name == stream), None)
 
 
-async def refuse_partition(client: FloClient, wanted: Wanted) -> None:
+async def refuse_partition(client: FloClient, wanted: ReadQuery) -> None:
     """Raises BadRequestError if the stream exists, but has no such partition."""
     if not wanted.partition:
         return
@@ -53,7 +53,7 @@ async def refuse_partition(client: FloClient, wanted: Wanted) -> None:
         )
 
 
-async def print_found(client: FloClient, settings: Settings, wanted: Wanted) -> int:
+async def print_found(client: FloClient, settings: Settings, wanted: ReadQuery) -> int:
     """Prints existing records, as lines while they arrive or as one object; returns the exit
     code."""
     if settings.output_format == "text":
@@ -69,7 +69,7 @@ async def print_found(client: FloClient, settings: Settings, wanted: Wanted) -> 
     return exit_code(settings, wanted.stream, len(found))
 
 
-async def _pages(client: FloClient, wanted: Wanted) -> AsyncIterator[list[StreamRecord]]:
+async def _pages(client: FloClient, wanted: ReadQuery) -> AsyncIterator[list[StreamRecord]]:
     """Yields pages until the limit or the last record. Only the first read may block."""
     left = READ_LIMIT_MAX if wanted.limit is None else wanted.limit
     (place, tail), block_ms = wanted.start, wanted.block_ms
@@ -90,7 +90,7 @@ async def _pages(client: FloClient, wanted: Wanted) -> AsyncIterator[list[Stream
         place, tail, block_ms = records[-1].id.next(), False, 0
 
 
-async def follow(client: FloClient, settings: Settings, wanted: Wanted) -> int:
+async def follow(client: FloClient, settings: Settings, wanted: ReadQuery) -> int:
     """Prints each record on its own line as it arrives, until the limit or Ctrl-C."""
     options = StreamReadOptions(
         start=wanted.start.place,

@@ -10,7 +10,7 @@ from flo._backup.manifests import read_manifest
 from flo._backup.sets import chain_to, choose
 from flo._export.fields import Document
 from flo.cli.backup.reading import ADVICE, scratch
-from flo.cli.backup.shared import Meter, failures
+from flo.cli.backup.shared import ProgressMeter, failures
 from flo.cli.common import output
 from flo.cli.common.settings import Settings
 from flo.cli.transfer.export_lines import Scope
@@ -30,15 +30,15 @@ def opened_backup(
     """Calls `check` with the cluster's id and the time of the cut before the long work. Exits with
     a message if the backup cannot be used."""
     output.need_server()
-    from cluster.restore.offline import Offline
+    from cluster.restore.offline import OfflineCaller
     from cluster.restore.replay import replayed
 
     with failures(settings, Path(gettempdir()), advice=ADVICE), ExitStack() as stack:
         chain = chain_to(choose(directory, at_ms))
         cut = read_manifest(chain[-1])
         check(cut.cluster_id, cut.at_ms)
-        with Meter("unpacked") as meter:
+        with ProgressMeter("unpacked") as meter:
             folder = stack.enter_context(scratch())
-            offline = Offline(stack.enter_context(replayed(chain, folder, meter.advance)))
+            offline = OfflineCaller(stack.enter_context(replayed(chain, folder, meter.advance)))
             offline.settle()
         yield Backup(cut.cluster_id, cut.at_ms, lambda scope, after: offline.export(*scope, after))

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster.control.bootstrap_config import DEFAULT_PARTITION_COUNT
 from cluster.control.data_directory import read_founding
-from cluster.control.founding import DEFAULT_PARTITION_COUNT
 from cluster.control.spare_files import restore_from_spares
 from cluster.peers.secret import SecretError, create_secret_file
 from cluster.storage.sealed_files import DataDirectoryError
@@ -18,7 +18,7 @@ from flo.cli.up.ports import DEFAULT_NODES, taken_port
 _LOCK_FILE = "up.lock"
 
 
-class Size(NamedTuple):
+class ClusterSize(NamedTuple):
     """Settings that are fixed by the first start."""
 
     nodes: int
@@ -48,7 +48,7 @@ def own(data_dir: Path) -> Generator[None]:
         os.close(descriptor)
 
 
-def size_of(data_dir: Path, nodes: int | None, partitions: int | None) -> Size:
+def size_of(data_dir: Path, nodes: int | None, partitions: int | None) -> ClusterSize:
     """The size of the existing cluster, or that of a new one. Raises UpError."""
     for directory in sorted(data_dir.glob("node-*/")):
         try:
@@ -57,11 +57,11 @@ def size_of(data_dir: Path, nodes: int | None, partitions: int | None) -> Size:
         except DataDirectoryError as error:
             raise UpError(str(error)) from error
         if founding is not None:
-            found = Size(len(founding.zones), founding.partition_count)
+            found = ClusterSize(len(founding.zones), founding.partition_count)
             _same("--nodes", found.nodes, nodes, data_dir)
             _same("--partitions", found.partitions, partitions, data_dir)
             return found
-    return Size(nodes or DEFAULT_NODES, partitions or DEFAULT_PARTITION_COUNT)
+    return ClusterSize(nodes or DEFAULT_NODES, partitions or DEFAULT_PARTITION_COUNT)
 
 
 def _same(option: str, found: int, given: int | None, data_dir: Path) -> None:

@@ -17,9 +17,9 @@ from flo.cli.common.settings import option_of
 from flo.cli.common.terminal import echo
 from flo.cli.config.load import settings_of
 from flo.cli.up import checks
-from flo.cli.up.accompany import Company
 from flo.cli.up.children import Child
 from flo.cli.up.errors import UpError
+from flo.cli.up.monitor import LocalClusterMonitor
 from flo.cli.up.ports import BASE_PORT_MIN, DEFAULT_BASE_PORT, HOST, PEER_PORT_DISTANCE
 from flo.cli.up.screens import PlainScreen, Screen
 from flo.exceptions import FloError
@@ -127,7 +127,7 @@ async def _run(
 ) -> None:
     """Runs forever. At the end, all nodes are stopped, and the terminal is restored."""
     screen = _screen(plain=plain)
-    company = Company(children, screen, secret)
+    company = LocalClusterMonitor(children, screen, secret)
     started: list[Child] = []
     watches: list[asyncio.Task[None]] = []
     loop = asyncio.get_running_loop()

@@ -7,7 +7,7 @@ from rich.text import Text
 
 from flo._util.display import escaped
 from flo.cli.cluster.overview import listed
-from flo.cli.up.picture import NodeRow, Picture
+from flo.cli.up.display_state import DisplayState, NodeRow
 
 _COLOURS = {"up": "green", "starting": "yellow", "ready": "yellow", "ended": "red", "silent": "red"}
 
@@ -31,11 +31,11 @@ class LiveScreen:
         # Do not cut long lines: they are commands to copy, and the terminal wraps them.
         self._console.print(escaped(line), soft_wrap=True)
 
-    def show(self, picture: Picture) -> None:
+    def show(self, picture: DisplayState) -> None:
         self._live.update(render(picture), refresh=True)
 
 
-def render(picture: Picture) -> RenderableType:
+def render(picture: DisplayState) -> RenderableType:
     """The table of the nodes, and a line below it."""
     table = Table(box=None, pad_edge=False, padding=(0, 1, 0, 0))
     for name in ("NODE", "ADDRESS", "STATE"):
@@ -66,7 +66,7 @@ def _number(value: float | None) -> str:
     return "-" if value is None else f"{value:,.0f}"
 
 
-def _foot(picture: Picture) -> Text:
+def _foot(picture: DisplayState) -> Text:
     if picture.progress:
         return Text(escaped(picture.progress), style="yellow")
     if picture.leaderless:

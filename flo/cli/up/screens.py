@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from flo.cli.common.terminal import echo
-from flo.cli.up.picture import Picture
+from flo.cli.up.display_state import DisplayState
 
 _PROGRESS_INTERVAL_S = 2.0
 
@@ -21,7 +21,7 @@ class Screen(Protocol):
         """Prints a permanent line."""
         ...
 
-    def show(self, picture: Picture) -> None:
+    def show(self, picture: DisplayState) -> None:
         """Shows the current state."""
         ...
 
@@ -43,7 +43,7 @@ class PlainScreen:
     def say(self, line: str) -> None:
         echo(line)
 
-    def show(self, picture: Picture) -> None:
+    def show(self, picture: DisplayState) -> None:
         now_s = self._clock()
         if picture.progress in ("", self._progress):
             return

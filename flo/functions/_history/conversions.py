@@ -5,7 +5,7 @@ from dataclasses import fields, replace
 
 from flo.functions._history.edits import edit_in
 from flo.functions._store.progress_values import progress_in
-from flo.functions._store.step_marks import PAGE_NOTE
+from flo.functions._store.step_fingerprints import PAGE_NOTE
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.run_types import STATES, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
 from flo.wire.messages import run as wire

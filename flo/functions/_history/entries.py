@@ -77,7 +77,7 @@ _TRY, _INSTANT = StepKind.TRY.value, (StepKind.VALUE.value, StepKind.POST.value)
 _OPEN = StepStatus.OPEN.value
 
 
-class Mark(NamedTuple):
+class EntryPosition(NamedTuple):
     at_ms: int
     rank: int
     turn: int
@@ -95,18 +95,18 @@ class Mark(NamedTuple):
         return f"{self.at_ms}.{self.rank}.{self.turn}"
 
 
-def marks_of(history: History) -> list[Mark]:
+def marks_of(history: History) -> list[EntryPosition]:
     """Oldest first."""
-    found = [Mark(history.summary.created_ms, _CREATED, 0, "run.created")]
+    found = [EntryPosition(history.summary.created_ms, _CREATED, 0, "run.created")]
     if history.started_ms is not None:
-        found.append(Mark(history.started_ms, _STARTED, 0, "run.started"))
+        found.append(EntryPosition(history.started_ms, _STARTED, 0, "run.started"))
         found += _step_marks(history, history.started_ms)
     found += _note_marks(history)
     found.sort()
     return found
 
 
-def behind(marks: Sequence[Mark], place: str) -> Sequence[Mark]:
+def behind(marks: Sequence[EntryPosition], place: str) -> Sequence[EntryPosition]:
     """The marks after a place; all without one. Raises ValueError."""
     if not place:
         return marks
@@ -116,43 +116,45 @@ def behind(marks: Sequence[Mark], place: str) -> Sequence[Mark]:
     return marks[bisect_right(marks, tuple(map(int, found.groups())), key=lambda it: it[:3]) :]
 
 
-def _step_marks(history: History, started_ms: int) -> Iterator[Mark]:
+def _step_marks(history: History, started_ms: int) -> Iterator[EntryPosition]:
     for number, step in enumerate(history.originals):
         began_ms = max(step.began_ms, started_ms)
         if step.kind == _TRY:
             # Its status and its end are those of the pause. Without an id it repeats a note.
             if step.id:
-                yield Mark(began_ms, _STEP, 2 * number, "step.failed", number)
+                yield EntryPosition(began_ms, _STEP, 2 * number, "step.failed", number)
             continue
         if step.id.startswith(step_ids.MISMATCH):
             continue  # The block and the edit that accepts it have entries.
         if step.id in _ROLLBACK_TYPES or step.id.startswith(step_ids.COMPENSATE):
             what = _ROLLBACK_TYPES.get(step.id, _REGISTERED)
-            yield Mark(began_ms, _STEP, 2 * number + 1, what, number)
+            yield EntryPosition(began_ms, _STEP, 2 * number + 1, what, number)
             continue
         family = "saga.compensation." if _is_undo(step) else "step."
         if step.kind not in _INSTANT:
-            yield Mark(began_ms, _STEP, 2 * number, family + "started", number)
+            yield EntryPosition(began_ms, _STEP, 2 * number, family + "started", number)
         if step.status != _OPEN:
             ending = "completed" if has_succeeded(step) else _ENDINGS.get(step.status, "cancelled")
-            yield Mark(max(step.ended_ms, began_ms), _STEP, 2 * number + 1, family + ending, number)
+            yield EntryPosition(
+                max(step.ended_ms, began_ms), _STEP, 2 * number + 1, family + ending, number
+            )
 
 
 def _is_undo(step: Step) -> bool:
     return step.id.startswith(step_ids.UNDO) or step.name.startswith(COMPENSATE)
 
 
-def _note_marks(history: History) -> Iterator[Mark]:
+def _note_marks(history: History) -> Iterator[EntryPosition]:
     notes = history.notes
     early = {note.at_ms for note in notes.values() if note.kind in (b"resumed", b"retried")}
 
-    def mark(at_ms: int, turn: int, what: str, source: int) -> Mark:
-        return Mark(at_ms, _EARLY_NOTE if at_ms in early else _NOTE, turn, what, source)
+    def mark(at_ms: int, turn: int, what: str, source: int) -> EntryPosition:
+        return EntryPosition(at_ms, _EARLY_NOTE if at_ms in early else _NOTE, turn, what, source)
 
     for index, end in enumerate(history.ends):
         what = f"run.{STATES[end.state]}"
         if end.retry is None:
-            yield Mark(end.at_ms, _END, 0, what, index)
+            yield EntryPosition(end.at_ms, _END, 0, what, index)
         else:
             yield mark(end.at_ms, 3 * end.retry + 1, what, index)
     causes = {end.cause for end in history.ends}
@@ -169,7 +171,7 @@ def _note_marks(history: History) -> Iterator[Mark]:
         yield trimmed
 
 
-def entry_of(history: History, mark: Mark) -> RunEntry:
+def entry_of(history: History, mark: EntryPosition) -> RunEntry:
     at_ms, rank, _, what, source = mark
     if rank == _STEP:
         return _step_entry(history.originals[source], mark)
@@ -187,7 +189,7 @@ def entry_of(history: History, mark: Mark) -> RunEntry:
     return RunEntry(at_ms, what, _SENTENCES[what], True)
 
 
-def _step_entry(step: Step, mark: Mark) -> RunEntry:
+def _step_entry(step: Step, mark: EntryPosition) -> RunEntry:
     if step.id in _ROLLBACK_TYPES:
         said = _with(_SENTENCES[mark.type], step.output)
         return RunEntry(mark.at_ms, mark.type, said, True, mark.source, output=step.output or None)
@@ -202,7 +204,7 @@ def _step_entry(step: Step, mark: Mark) -> RunEntry:
     return RunEntry(mark.at_ms, mark.type, said, mark.is_significant, mark.source, name, output)
 
 
-def _edit_entry(history: History, mark: Mark) -> RunEntry:
+def _edit_entry(history: History, mark: EntryPosition) -> RunEntry:
     edit = history.edits[mark.source]
     step, made = history.steps[edit.step], history.edits_of[edit.step]
     before = next(count for count, each in enumerate(made) if each is edit)

@@ -18,7 +18,7 @@ _STEP, _TRY = StepKind.STEP.value, StepKind.TRY.value
 _FAILURES = (b"failed", b"lost")
 
 
-class Past(NamedTuple):
+class PastRunState(NamedTuple):
     run: wire.RunDetails
     steps: dict[int, wire.Step]
     """By their numbers. One that a worker was running is open."""
@@ -28,7 +28,7 @@ class Past(NamedTuple):
         return replace(details_of(self.run, []), steps=steps)
 
 
-def past_of(history: History, at_ms: int) -> Past:
+def past_of(history: History, at_ms: int) -> PastRunState:
     """The run at the end of that millisecond. Raises NotFoundError."""
     now = history.summary
     if at_ms < now.created_ms:
@@ -39,7 +39,7 @@ def past_of(history: History, at_ms: int) -> Past:
             ran=Ran.NO,
         )
     if at_ms >= history.changed_ms:
-        return Past(history.run, dict(enumerate(history.steps)))
+        return PastRunState(history.run, dict(enumerate(history.steps)))
     steps = _steps_at(history, at_ms)
     notes = [note for note in history.notes.values() if note.at_ms <= at_ms]
     end = _end_at(history, at_ms)
@@ -56,7 +56,7 @@ def past_of(history: History, at_ms: int) -> Past:
         memo=b"",
         notes=tuple([it._replace(detail=it.detail[:TEXT_BYTES_MAX]) for it in notes[-NOTES_MAX:]]),
     )
-    return Past(run, steps)
+    return PastRunState(run, steps)
 
 
 def _end_at(history: History, at_ms: int) -> End | None:

@@ -22,14 +22,14 @@ from flo.functions._history.calls import read_notes
 from flo.functions._runtime import refusals, saga, tracebacks
 from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_ms
 from flo.functions._runtime.failure_handlers import start_handler
-from flo.functions._runtime.host import Host, Seat
-from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
+from flo.functions._runtime.host import ConcurrencySlot, Host
+from flo.functions._runtime.journal import GO_ON, Entry, Journal, TaskOutcome, blocked
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.progress_writer import ProgressWriter
 from flo.functions._runtime.replay import Replay
-from flo.functions._runtime.scope import Running, Scope, running
-from flo.functions._runtime.steps import Rules, is_permanent
+from flo.functions._runtime.scope import RunningAttempt, Scope, running
+from flo.functions._runtime.steps import StepOptions, is_permanent
 from flo.functions._runtime.telemetry import observe
 from flo.functions._runtime.time_limits import Pending, TimeLimit, limited, overdue
 from flo.functions._runtime.timed_out import GRACE_S, RETRY_MS
@@ -54,7 +54,7 @@ _NOT_UPGRADED = (Reason.UNKNOWN_OP.name, Reason.MALFORMED.name, Reason.OUT_OF_RA
 _CANNOT_CONTINUE = "ctx.continue_as_new needs a cluster at level 15: finish the upgrade to 0.13.0"
 _UPGRADE_LOOK_MS = 5000
 _FAILURES = (Next.AGAIN, Next.FAIL)
-_AFTER_TIMED_OUT_CODE = Ending(Next.RELEASE, amount=RETRY_MS)
+_AFTER_TIMED_OUT_CODE = TaskOutcome(Next.RELEASE, amount=RETRY_MS)
 
 _logger = logging.getLogger("flo.worker")
 
@@ -74,7 +74,7 @@ class Attempt:
         """One of those that a wind-down of the saga cannot have begun."""
         self._scope = Scope(host, function, task)
         self.task = task
-        self.seat = Seat(host)
+        self.seat = ConcurrencySlot(host)
         self.is_reporting = False
         self.error: BaseException | None = None
 
@@ -132,7 +132,7 @@ class Attempt:
             self._scope.observation.fail(error)
         _logger.error("%s failed", self, exc_info=error)
 
-    async def _keep_traceback(self, ending: Ending) -> None:
+    async def _keep_traceback(self, ending: TaskOutcome) -> None:
         """A rollback keeps that of the failure which has begun it."""
         journal, error = self._journal, self.error
         if journal.rollback is not None:
@@ -158,19 +158,19 @@ class Attempt:
     def enter(self) -> None:
         """Makes this the current run of the calling task."""
         attempts = self._function._settings.attempts
-        running.set(build(Running, (self._scope, None, self.task.failures + 1, attempts)))
+        running.set(build(RunningAttempt, (self._scope, None, self.task.failures + 1, attempts)))
 
     def _may_meet_timed_out_code(self, steps: Sequence[Step] | None = None) -> bool:
         has_timeout = bool(self._function._settings.task_ms)
         return self.timeouts.may_be_marked(has_timeout=has_timeout, steps=steps)
 
-    async def _after_timeout(self, ending: Ending) -> Ending:
+    async def _after_timeout(self, ending: TaskOutcome) -> TaskOutcome:
         await self.timeouts.wait_for_markers()
         if ending.next is Next.CONTINUE and self.timeouts.forbids_work:
             return _AFTER_TIMED_OUT_CODE  # The next round would have no step that tells of it.
         return ending
 
-    def _report(self, ending: Ending) -> Awaitable[None]:
+    def _report(self, ending: TaskOutcome) -> Awaitable[None]:
         self.seat.leave()
         self.is_reporting = True
         return self._journal.report(ending)
@@ -181,10 +181,10 @@ class Attempt:
         if not function._policy.delays_after_crashes:
             return False
         if ms := await crash_delay_ms(self._host.gateway, self.task, function._settings):
-            await self._report(Ending(Next.RELEASE, amount=ms))
+            await self._report(TaskOutcome(Next.RELEASE, amount=ms))
         return bool(ms)
 
-    async def _continue(self, ending: Ending) -> None:
+    async def _continue(self, ending: TaskOutcome) -> None:
         """A cluster that is not upgraded yet refuses this. So the steps are stored first, and the
         run waits."""
         if self._journal.has_news:
@@ -195,9 +195,9 @@ class Attempt:
             if error.code not in _NOT_UPGRADED:
                 raise
             _logger.warning("%s waits: %s", self, _CANNOT_CONTINUE)
-            await self._report(Ending(Next.RELEASE, amount=_UPGRADE_LOOK_MS))
+            await self._report(TaskOutcome(Next.RELEASE, amount=_UPGRADE_LOOK_MS))
 
-    async def _warn_of_unread(self, ending: Ending, *, has_received: bool) -> None:
+    async def _warn_of_unread(self, ending: TaskOutcome, *, has_received: bool) -> None:
         checks, name = self._host.unread_checks, self.task.function
         if has_received:
             checks.expect(name)
@@ -215,23 +215,23 @@ class Attempt:
             return
         # Every later task would make the same report.
         self._journal.discard()
-        ending = Ending(Next.FAIL, describe(error))
+        ending = TaskOutcome(Next.FAIL, describe(error))
         if self._journal.undos and self._replay is not None and not self._replay.is_sealed:
             saga.begin(self._journal, self._journal.rollback or ending.output)
-            ending = Ending(Next.RELEASE)
+            ending = TaskOutcome(Next.RELEASE)
         try:
             await self._report(ending)
         except FloError as second:
             _logger.debug("%s has ended already: %s", self, second)
 
-    async def _call(self) -> Ending:
+    async def _call(self) -> TaskOutcome:
         function = self._function
         arguments = None
         try:
             of_workflow = self.task.parent_function.startswith(WORKFLOW)
             arguments = function._arguments(self.task.input, of_workflow=of_workflow)
             result = await self._begin(arguments)
-            return Ending(Next.COMPLETE, self._encoded(result))
+            return TaskOutcome(Next.COMPLETE, self._encoded(result))
         except FAILURES as error:
             if self._replay is not None:
                 self._replay.check_open()
@@ -240,7 +240,7 @@ class Attempt:
             self.error = error
             if arguments is None and isinstance(error, ValidationError):
                 return await self._refuse_input(error)
-            ending = Ending(Next.FAIL if is_permanent(error) else Next.AGAIN, describe(error))
+            ending = TaskOutcome(Next.FAIL if is_permanent(error) else Next.AGAIN, describe(error))
             self._ahead = [] if self._replay is None else self._replay.ahead()
             if self._replay is not None and self._journal.undos and not self._is_final(ending):
                 self._ahead = without_wind_down(self._ahead, self._replay.tree.paths())
@@ -251,13 +251,13 @@ class Attempt:
     def _is_known_as_blocked(self) -> bool:
         return self._host.blocks.has(self.task.run, self._journal.count)
 
-    async def _refuse_input(self, error: ValidationError) -> Ending:
+    async def _refuse_input(self, error: ValidationError) -> TaskOutcome:
         journal = self._journal
         if journal.stored or await self.had_fitting_code(self._host.gateway, self.task.run):
             return blocked(f"the code cannot read an input that earlier code could: {error}")
         self._log_failure(error)
         is_left = self._function._policy.leaves_input
-        return Ending(Next.AGAIN if is_left else Next.FAIL, describe(error))
+        return TaskOutcome(Next.AGAIN if is_left else Next.FAIL, describe(error))
 
     @staticmethod
     async def had_fitting_code(gateway: Gateway, run: bytes) -> bool:
@@ -271,7 +271,7 @@ class Attempt:
             for each in notes
         )
 
-    def _misfit(self, replay: Replay, ending: Ending) -> str | None:
+    def _misfit(self, replay: Replay, ending: TaskOutcome) -> str | None:
         """Why the run must not end like this: the code has not come as far as the run had."""
         progress = self._journal.progress
         if progress is None or ending.next in (Next.WAIT, Next.RELEASE):
@@ -307,12 +307,12 @@ class Attempt:
             ms = settings.task_ms
             return limited(begun, ms, self.timeouts.expired) if ms else begun
         backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
-        context = Context(replay, Rules(settings.attempts, backoff_ms))
+        context = Context(replay, StepOptions(settings.attempts, backoff_ms))
         if function._is_async:
             return cast(Awaitable[object], code(context, *arguments))
         return blocking.in_thread(replay, partial(code, blocking.Context(context), *arguments))
 
-    async def _drive(self) -> Ending:
+    async def _drive(self) -> TaskOutcome:
         task, journal = self.task, self._journal
         steps: Sequence[Step] = ()
         if task.step_count:
@@ -330,9 +330,9 @@ class Attempt:
         replay.encode_input = self._function._encode_input
         if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
             saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.
-            return Ending(Next.RELEASE)
+            return TaskOutcome(Next.RELEASE)
         if journal.rollback is not None:
-            replay.failure, replay.is_sealed = Ending(Next.FAIL, journal.rollback), True
+            replay.failure, replay.is_sealed = TaskOutcome(Next.FAIL, journal.rollback), True
         if journal.is_strict:
             replay.verify_input = partial(verify_input, self._function)
             replay.tree.refuse = partial(refusals.reject_soon, replay, asyncio.get_running_loop())
@@ -342,7 +342,7 @@ class Attempt:
             self._log_failure(replay.refusal)
             return ending
         if journal.is_stopped:
-            return Ending(Next.RELEASE)  # The cluster begins the rollback.
+            return TaskOutcome(Next.RELEASE)  # The cluster begins the rollback.
         has_failed = replay.failure is not None and ending.next not in (Next.WAIT, Next.RELEASE)
         if replay.failure and has_failed:
             ending = replay.failure
@@ -357,7 +357,7 @@ class Attempt:
     def _notes(self) -> Awaitable[list[Note]]:
         return insist(partial(read_notes, self._host.gateway, self.task.run))
 
-    async def _would_end(self, ending: Ending) -> bool:
+    async def _would_end(self, ending: TaskOutcome) -> bool:
         """`_is_final`, also by the stored definition: another worker's may have fewer attempts."""
         if ending.next is Next.AGAIN and not self._is_final(ending):
             gateway, name = self._host.gateway, self.task.function
@@ -368,27 +368,27 @@ class Attempt:
                         return self._is_final(ending, each.settings.attempts)
         return self._is_final(ending)
 
-    def _is_final(self, ending: Ending, attempts: int | None = None) -> bool:
+    def _is_final(self, ending: TaskOutcome, attempts: int | None = None) -> bool:
         """Whether the run would fail by this ending."""
         if ending.next is not Next.AGAIN:
             return ending.next is Next.FAIL
         failures = 0 if self._journal.has_advanced else self.task.failures
         return failures + 1 >= (attempts or self._function._settings.attempts)
 
-    async def _roll_back(self, replay: Replay, failure: Ending) -> Ending:
+    async def _roll_back(self, replay: Replay, failure: TaskOutcome) -> TaskOutcome:
         journal, settings = self._journal, self._function._settings
         if journal.rollback is None:
             await self._keep_traceback(failure)
             saga.begin(journal, failure.output)
         backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
-        rules = Rules(settings.attempts, backoff_ms, settings.task_ms or None)
+        rules = StepOptions(settings.attempts, backoff_ms, settings.task_ms or None)
         rollback = saga.Rollback(self._host, self.task, journal, self.seat, replay.policy)
         try:
             return await rollback.run(replay.undos, rules)
         finally:
             replay.cancelled += rollback.cancelled
 
-    async def _replay_code(self, replay: Replay) -> Ending:
+    async def _replay_code(self, replay: Replay) -> TaskOutcome:
         limit_ms = self._function._settings.task_ms
         if replay.is_sealed:
             limit_ms = min(limit_ms or _SEALED_MS, _SEALED_MS)
@@ -398,11 +398,11 @@ class Attempt:
             except ServerError as error:
                 _logger.error("%s cannot read its secrets: %s", self, error)
                 self._ahead = []
-                return Ending(Next.AGAIN, describe(error))
+                return TaskOutcome(Next.AGAIN, describe(error))
             replay.secrets = Secrets(names, values)
         if not limit_ms:
             return await replay.drive(self._play(replay))
-        late = Ending(Next.AGAIN, describe(overdue(limit_ms)))
+        late = TaskOutcome(Next.AGAIN, describe(overdue(limit_ms)))
 
         def interrupt() -> list[Pending]:
             replay.end(late)
@@ -416,7 +416,7 @@ class Attempt:
             ending = await self._call()
         except BaseException as error:
             if not replay.tree.is_closed:
-                replay.end(Ending(Next.AGAIN, describe(error)))
+                replay.end(TaskOutcome(Next.AGAIN, describe(error)))
             raise
         if replay.is_sealed:
             return

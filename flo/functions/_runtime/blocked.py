@@ -27,7 +27,7 @@ _BATCH = 64
 _logger = logging.getLogger("flo.worker")
 
 
-class Blocks:
+class BlockedRuns:
     """The runs that this worker has blocked lately, each with the number of its steps then."""
 
     def __init__(self) -> None:
@@ -55,7 +55,7 @@ class Blocks:
         return is_news
 
 
-class BlockedLines:
+class BlockedRunQueues:
     """Follows the blocked runs of one partition, and asks for those that this code has not tried.
     `versions` has the functions. Below level 15 the lines are empty."""
 
@@ -67,7 +67,7 @@ class BlockedLines:
         self._asked: Counter[tuple[bytes, int]] = Counter()
 
     async def follow(
-        self, worker: bytes, blocks: Blocks, room: Callable[[], Awaitable[int]]
+        self, worker: bytes, blocks: BlockedRuns, room: Callable[[], Awaitable[int]]
     ) -> None:
         """Runs until it is cancelled. Each run gets ready for this worker alone."""
         while True:
@@ -75,7 +75,9 @@ class BlockedLines:
                 await self.look(worker, blocks, room)
             await asyncio.sleep(LOOK_EVERY_S)
 
-    async def look(self, worker: bytes, blocks: Blocks, room: Callable[[], Awaitable[int]]) -> None:
+    async def look(
+        self, worker: bytes, blocks: BlockedRuns, room: Callable[[], Awaitable[int]]
+    ) -> None:
         """Goes to the end of each line. Raises FloError."""
         functions = await self._gateway.functions(self._partition)
         own = [each for each in functions if each.name in self._versions]
@@ -96,7 +98,7 @@ class BlockedLines:
         body = RunList(gateway.namespace, self._partition, name, OF_BLOCKED, cursor, ITEMS_MAX)
         return gateway.ask(body, self._partition)
 
-    def _wants(self, run: RunSummary, blocks: Blocks) -> bool:
+    def _wants(self, run: RunSummary, blocks: BlockedRuns) -> bool:
         key = run.run, run.step_count
         may_take = not run.paused and run.version <= self._versions[run.function]
         return may_take and not blocks.has(*key) and self._asked[key] < _ASKS_MAX
@@ -106,7 +108,9 @@ class BlockedLines:
             self._asked[run.run, run.step_count] += 1
 
 
-async def unblock_untried(gateway: Gateway, functions: Sequence[Definition], blocks: Blocks) -> int:
+async def unblock_untried(
+    gateway: Gateway, functions: Sequence[Definition], blocks: BlockedRuns
+) -> int:
     """For an endpoint, which cannot ask for a run for itself. Returns the number of blocked runs.
     Raises FloError."""
     versions = {each._encoded_name: each.version for each in functions}
@@ -129,7 +133,7 @@ async def unblock_untried(gateway: Gateway, functions: Sequence[Definition], blo
 
 
 async def keep_unblocking(
-    gateway: Gateway, functions: Sequence[Definition], blocks: Blocks
+    gateway: Gateway, functions: Sequence[Definition], blocks: BlockedRuns
 ) -> None:
     """Runs until it is cancelled: the call for an unblocked run may reach an old instance."""
     count = 0

@@ -12,10 +12,10 @@ from flo.functions._history.conversions import function_of
 from flo.functions._runtime import lifespan
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.host import Host
-from flo.functions._runtime.journal import Ending
+from flo.functions._runtime.journal import TaskOutcome
 from flo.functions._runtime.matching import Mismatch
 from flo.functions._store.gateway import Gateway
-from flo.functions._store.step_marks import Marks
+from flo.functions._store.step_fingerprints import StepFingerprints
 from flo.functions._store.values import text_of
 from flo.functions.app import App, Function
 from flo.functions.check_types import CheckedRun, CheckReport, Verdict
@@ -46,7 +46,7 @@ class _ReadOnly(Gateway):
         raise _WouldWriteError
 
 
-class _Idle(Host):
+class _ReplayOnlyHost(Host):
     """Like a worker that stops, it replays what is stored and begins nothing."""
 
     uses_markers = False
@@ -66,7 +66,7 @@ class Check:
         self, gateway: Gateway, app: App, progress: Callable[[int, int], object] | None
     ) -> None:
         self._gateway = _ReadOnly(gateway._caller, gateway.namespace)
-        self._host = _Idle(self._gateway)
+        self._host = _ReplayOnlyHost(self._gateway)
         self._app = app
         self._progress = progress
         self._problems: list[CheckedRun] = []
@@ -145,7 +145,7 @@ class Check:
         if not task.step_count or not function._has_context:
             return None
         has_work = any(step.kind != StepKind.VALUE for step in task.steps)
-        marks = Marks(split_memo(task.memo)[0])
+        marks = StepFingerprints(split_memo(task.memo)[0])
         has_marks = marks.pages or any(map(marks.get, range(task.step_count)))
         self._unmarked += has_work and not has_marks
         limit = asyncio.timeout(REPLAY_S)
@@ -171,7 +171,7 @@ class Check:
 
     async def _replay(
         self, function: Function[Any, Any], task: wire.Task
-    ) -> tuple[Ending, Mismatch | None]:
+    ) -> tuple[TaskOutcome, Mismatch | None]:
         attempt = Attempt(self._host, function, task)
         attempt.enter()
         try:
@@ -179,7 +179,7 @@ class Check:
                 await attempt.seat.take()
             ending = await attempt._drive()
         except _WouldWriteError:
-            ending = Ending(Next.GO_ON)
+            ending = TaskOutcome(Next.GO_ON)
         finally:
             attempt.seat.leave()
         return ending, None if attempt._replay is None else attempt._replay.matcher.found

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from flo._rpc.tracing import Tracing
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError
-from flo.functions._runtime.blocked import Blocks, keep_unblocking
+from flo.functions._runtime.blocked import BlockedRuns, keep_unblocking
 from flo.functions._runtime.failure_handlers import searching
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.ownership import Ownership
@@ -18,7 +18,7 @@ from flo.functions.app import App
 
 @asynccontextmanager
 async def present(
-    gateway: Gateway, worker: bytes, app: App, ownership: Ownership, blocks: Blocks
+    gateway: Gateway, worker: bytes, app: App, ownership: Ownership, blocks: BlockedRuns
 ) -> AsyncIterator[None]:
     """A drained endpoint gives up its definitions, and still serves the calls that it gets."""
     host = Host(gateway, worker, 1)

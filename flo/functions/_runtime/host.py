@@ -7,8 +7,8 @@ from inspect import CO_COROUTINE, isawaitable, iscoroutinefunction
 from types import FunctionType
 from typing import TypeGuard
 
-from flo._util.concurrency_limit import Slots
-from flo.functions._runtime.blocked import Blocks
+from flo._util.concurrency_limit import ConcurrencyLimiter
+from flo.functions._runtime.blocked import BlockedRuns
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.scope import NOT_ENTERED
 from flo.functions._runtime.threads import ThreadCall, Threads
@@ -38,10 +38,10 @@ class Host:
         self.stopping = False
         self.state = NOT_ENTERED
         """The value of the app's lifespan."""
-        self.slots = Slots(concurrency)
+        self.slots = ConcurrencyLimiter(concurrency)
         self.claimed = 0
         """Tasks that have a seat or wait for one."""
-        self.blocks = Blocks()
+        self.blocks = BlockedRuns()
         self.unread_checks = UnreadChecks()
         self.freed = asyncio.Event()
         self.timed_out = TimedOutCalls()
@@ -80,7 +80,7 @@ def _is_async(work: Callable[[], object]) -> TypeGuard[Callable[[], Awaitable[ob
     return iscoroutinefunction(work)
 
 
-class Seat:
+class ConcurrencySlot:
     """A task's share of the worker's concurrency."""
 
     __slots__ = ("_host", "_is_claimed", "is_taken")

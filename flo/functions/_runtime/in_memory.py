@@ -16,7 +16,7 @@ from flo.functions._runtime.host import Host
 from flo.functions._store.event_records import Event, encode_event
 from flo.functions._store.events import EventLog, Triggers
 from flo.functions._store.gateway import Gateway, Target
-from flo.functions._store.step_marks import PAGE_NOTE
+from flo.functions._store.step_fingerprints import PAGE_NOTE
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function
 from flo.wire.messages import run as wire
@@ -32,7 +32,7 @@ _BLOCKS_MAX = 10
 """Code outside of steps may fail a few times, and then work again."""
 
 
-class Played:
+class InMemoryRun:
     """A run."""
 
     def __init__(self, function: Function[Any, Any], start: wire.RunStart, now_ms: int) -> None:
@@ -145,7 +145,7 @@ class _NoEvents(EventLog):
         return
 
 
-class Rehearsal(Gateway):
+class InMemoryGateway(Gateway):
     """Serves the worker's own code, so that a function is replayed as it is in a cluster."""
 
     def __init__(self, replaced: Mapping[str, object], posts: list[Any]) -> None:
@@ -155,13 +155,13 @@ class Rehearsal(Gateway):
         """What replaces functions only, also those that a run starts."""
         self.state: object = None
         """What replaces the value of the app's lifespan."""
-        self._started: list[Played] = []
+        self._started: list[InMemoryRun] = []
         self._posts = posts
         self._host = _Host(self, replaced)
         self.secrets = self._host.secrets
         self._now_ms = time_ns() // 1_000_000
         self._functions: dict[str, Function[Any, Any]] = {}
-        self._runs: dict[bytes, Played] = {}
+        self._runs: dict[bytes, InMemoryRun] = {}
         self.events = _NoEvents(self)
         self.coming: list[Event] = []
         """Each is emitted once, when a run waits for it."""
@@ -181,10 +181,10 @@ class Rehearsal(Gateway):
         if isinstance(target, Function):
             self._functions[target.name] = target
 
-    def add(self, function: Function[Any, Any], start: wire.RunStart) -> Played:
-        return self._runs.setdefault(start.run, Played(function, start, self._now_ms))
+    def add(self, function: Function[Any, Any], start: wire.RunStart) -> InMemoryRun:
+        return self._runs.setdefault(start.run, InMemoryRun(function, start, self._now_ms))
 
-    async def play(self, main: Played) -> None:
+    async def play(self, main: InMemoryRun) -> None:
         """Returns when this run has ended, and the stand-ins that it has started. Then the
         runs that their callers have left are rolled back."""
         opener = main.function._lifespan if self.state is None else partial(nullcontext, self.state)
@@ -200,7 +200,7 @@ class Rehearsal(Gateway):
         finally:
             self._host.close()
 
-    async def _play(self, main: Played) -> None:
+    async def _play(self, main: InMemoryRun) -> None:
         tasks: set[asyncio.Task[None]] = set()
         try:
             while main.state < RunState.COMPLETED:
@@ -237,7 +237,7 @@ class Rehearsal(Gateway):
         self._posts.append(body)
         return wire.RunStarted(existed=False)
 
-    async def write(self, body: Body, slot: int) -> wire.Reported:
+    async def write(self, body: Body, slot: int) -> wire.RunReportResult:
         if not isinstance(body, wire.RunReport):
             _no_cluster()
         run = self._runs[body.run]
@@ -267,9 +267,9 @@ class Rehearsal(Gateway):
             if isinstance(post, wire.RunSend) and post.run in self._runs:
                 self._runs[post.run].messages[post.name].append(post.data)
         self._go_on(run, body)
-        return wire.Reported(run.state)
+        return wire.RunReportResult(run.state)
 
-    def _go_on(self, run: Played, report: wire.RunReport) -> None:
+    def _go_on(self, run: InMemoryRun, report: wire.RunReport) -> None:
         settings = run.function._settings
         run.output = report.output
         run.pages |= {it.detail.split()[0]: it for it in report.notes if it.kind == PAGE_NOTE}
@@ -309,7 +309,7 @@ class Rehearsal(Gateway):
             fake._input, fake._result, fake._settings = real._input, real._result, real._settings
         return fake
 
-    def _needed_by(self, main: Played) -> list[Played]:
+    def _needed_by(self, main: InMemoryRun) -> list[InMemoryRun]:
         """The run, and the unfinished ones that it waits for. Others count as cancelled."""
         found = [main]
         for run in found:
@@ -319,7 +319,7 @@ class Rehearsal(Gateway):
                     found.append(child)
         return found
 
-    def _emit(self, runs: list[Played]) -> None:
+    def _emit(self, runs: list[InMemoryRun]) -> None:
         """Emits the coming events that a wait matches, in their order."""
         for event in list(self.coming):
             heard = [(run, n) for run in runs for n in run.open if _hears(run.steps[n], event)]
@@ -328,7 +328,7 @@ class Rehearsal(Gateway):
             if heard:
                 self.coming.remove(event)
 
-    def _is_ready(self, run: Played) -> bool:
+    def _is_ready(self, run: InMemoryRun) -> bool:
         """Ends the waits that can end, and says whether the run needs a task."""
         for number in list(run.open):
             step = run.steps[number]
@@ -344,7 +344,7 @@ class Rehearsal(Gateway):
             return run.order > run.shown
         return run.state is RunState.DELAYED and run.due_ms <= self._now_ms
 
-    def _skip_time(self, runs: list[Played]) -> None:
+    def _skip_time(self, runs: list[InMemoryRun]) -> None:
         waits = [run.steps[number] for run in runs for number in run.open]
         times = [step.ended_ms for step in waits if step.ended_ms]
         times += [run.due_ms for run in runs if run.state is RunState.DELAYED]
@@ -355,7 +355,7 @@ class Rehearsal(Gateway):
             raise ValidationError(f"the run would wait for ever for {names}: give it {given}")
         self._now_ms = min(times)
 
-    def _take(self, run: Played) -> asyncio.Task[None]:
+    def _take(self, run: InMemoryRun) -> asyncio.Task[None]:
         if run.continuations > _CONTINUATIONS_MAX:
             raise ValidationError(
                 f"the run has continued as new more than {_CONTINUATIONS_MAX} times: give it an"

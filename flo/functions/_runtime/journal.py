@@ -13,6 +13,12 @@ from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.progress import Progress
 from flo.functions._runtime.timed_out import Timeouts
+from flo.functions._store.step_fingerprints import (
+    PAGE_STEPS,
+    PLAIN,
+    StepFingerprint,
+    StepFingerprints,
+)
 from flo.functions._store.step_ids import (
     ACCEPTED,
     COMPENSATE,
@@ -23,9 +29,8 @@ from flo.functions._store.step_ids import (
     UNASKED,
     UNDO,
 )
-from flo.functions._store.step_marks import PAGE_STEPS, PLAIN, Mark, Marks
 from flo.functions._store.values import cut
-from flo.functions.outbox import ROOM_BYTES, Letter, letter_of
+from flo.functions.outbox import ROOM_BYTES, UnsentMessage, letter_of
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import decode_listen, encode_listen
 from flo.wire.messages.run_ids import slot_of_id
@@ -58,7 +63,7 @@ _FIRST_POLICY = Policy()
 _NO_RULES = Rules()
 
 
-class Ending(NamedTuple):
+class TaskOutcome(NamedTuple):
     """What a report says comes next."""
 
     next: Next
@@ -70,12 +75,12 @@ class Ending(NamedTuple):
         return self.next is Next.RELEASE and bool(self.output)
 
 
-GO_ON = Ending(Next.GO_ON)
+GO_ON = TaskOutcome(Next.GO_ON)
 
 
-def blocked(reason: str) -> Ending:
+def blocked(reason: str) -> TaskOutcome:
     """The run waits for code that can replay it, and keeps its attempts."""
-    return Ending(Next.RELEASE, cut(reason, REASON_BYTES_MAX))
+    return TaskOutcome(Next.RELEASE, cut(reason, REASON_BYTES_MAX))
 
 
 class Entry:
@@ -83,7 +88,7 @@ class Entry:
 
     __slots__ = ("letter", "number", "step", "turn")
 
-    def __init__(self, step: wire.Step | wire.NewStep, letter: Letter | None = None) -> None:
+    def __init__(self, step: wire.Step | wire.NewStep, letter: UnsentMessage | None = None) -> None:
         self.step = step
         self.letter = letter
         self.number: int | None = None
@@ -171,14 +176,14 @@ class Journal:
         """Also by the steps that a retry has dropped."""
         self.rollback: bytes | None = None
         """The error for which a rollback has begun."""
-        self.marks = Marks(marks)
+        self.marks = StepFingerprints(marks)
         has_begun = marks or task.step_count or task.attempt > 1
         self._becomes_strict = policy.is_strict and not has_begun
         self.is_strict = self._becomes_strict or (policy.is_strict and self.marks.is_strict)
         """The first worker decides that for a run, so one that older code has begun is exempt."""
         if self._becomes_strict:
             self.marks.make_strict()
-        self.new_marks: dict[bytes, Mark] = {}
+        self.new_marks: dict[bytes, StepFingerprint] = {}
         """By id, until a report gives the step its number."""
         self.mismatches: dict[bytes, tuple[int, bytes]] = {}
         """Number and output of the steps that record them, by id."""
@@ -282,7 +287,7 @@ class Journal:
             self.undos[step.id.removeprefix(COMPENSATE)] = step.name
         return step.id in (ROLLBACK, ROLLED_BACK)
 
-    def add(self, step: wire.NewStep, letter: Letter | None = None) -> Entry:
+    def add(self, step: wire.NewStep, letter: UnsentMessage | None = None) -> Entry:
         entry = Entry(step, letter)
         self.has_advanced |= step.status != _OPEN
         if self.progress is not None and (step.id[:1] != b"@" or step.id.startswith(COMPENSATE)):
@@ -340,13 +345,13 @@ class Journal:
                 return
             self._unsent.pop()
 
-    async def report(self, ending: Ending) -> None:
+    async def report(self, ending: TaskOutcome) -> None:
         """Stores what is new, in as many reports as that takes. Raises refusals, and LeaseLostError
         if a checkpoint has ended the task."""
         if self.early_from is not None and ending.next in _LEAVES_WAITS and not ending.blocks:
             has_found = await self._search_events()
             if has_found and ending.next is Next.WAIT:
-                ending = Ending(Next.RELEASE)
+                ending = TaskOutcome(Next.RELEASE)
         await self._report(ending)
 
     async def _search_events(self) -> bool:
@@ -385,7 +390,7 @@ class Journal:
         entry.number, self.has_advanced = None, True
         self._unsent.append((entry.step, entry))
 
-    async def _report(self, ending: Ending) -> None:
+    async def _report(self, ending: TaskOutcome) -> None:
         gateway = self._host.gateway
         while self.has_news:
             emits = any(entry.letter and entry.letter.event for _, entry in self._unsent)
@@ -463,7 +468,7 @@ class Journal:
             self._priority = summary.priority
         return self._priority
 
-    def _memo_for(self, ending: Ending) -> bytes | None:
+    def _memo_for(self, ending: TaskOutcome) -> bytes | None:
         """None if the cluster has the right one."""
         wanted = False
         if self._policy.compensate_on_cancel:
@@ -477,7 +482,7 @@ class Journal:
         return COMPENSATES if wanted else b"" if ending.next is Next.WAIT else None
 
     async def _place_among_events(
-        self, steps: list[wire.NewStep], letters: Iterable[Letter]
+        self, steps: list[wire.NewStep], letters: Iterable[UnsentMessage]
     ) -> bytes:
         """Returns where the events end, if the report needs that, and writes it into the steps."""
         gateway = self._host.gateway
@@ -503,10 +508,10 @@ class Journal:
 
     def _next_batch(
         self, triggers: "Triggers | None"
-    ) -> tuple[list[wire.NewStep], dict[int, Letter], int]:
+    ) -> tuple[list[wire.NewStep], dict[int, UnsentMessage], int]:
         """Takes what fits into one report: steps, their letters by index, and the room left."""
         steps: list[wire.NewStep] = []
-        letters: dict[int, Letter] = {}
+        letters: dict[int, UnsentMessage] = {}
         room, gateway, has_emit = ROOM_BYTES, self._host.gateway, False
         room -= self.marks.size_for(self._numbered)
         while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
@@ -561,7 +566,7 @@ class Journal:
 
     async def _send(
         self,
-        ending: Ending,
+        ending: TaskOutcome,
         steps: Iterable[wire.NewStep],
         abandoned: Iterable[int],
         posts: Iterable[wire.Post],

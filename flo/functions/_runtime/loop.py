@@ -12,16 +12,16 @@ from flo._rpc.retry_loop import insist
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError
 from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.blocked import BlockedLines
+from flo.functions._runtime.blocked import BlockedRunQueues
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.monitor import Monitor
 from flo.functions._runtime.ownership import Ownership
+from flo.functions._runtime.polling import Batch, PollerFairness, TaskPoller
 from flo.functions._runtime.presence import Presence
 from flo.functions._runtime.projection_runner import Runner
-from flo.functions._runtime.taking import Batch, Taker, Turns
-from flo.functions._store.leases import LeaseKeeper, lease_of
+from flo.functions._store.leases import RunLeaseRenewer, lease_of
 from flo.functions.app import App
-from flo.wire.messages.run import RunTake, Served, Task
+from flo.wire.messages.run import RunTake, ServedFunction, Task
 from flo.wire.run_terms import TAKE_MAX, Suspects
 
 _PATIENCE_S = 0.25
@@ -37,7 +37,7 @@ _SEATLESS_MAX = 1000
 """Tasks that report, or wait without being able to sleep."""
 
 _logger = logging.getLogger("flo.worker")
-_serving: ContextVar["Crew | None"] = ContextVar("flo crew", default=None)
+_serving: ContextVar["WorkerLoop | None"] = ContextVar("flo crew", default=None)
 
 
 async def _define(ownership: Ownership, partition: int, defined: asyncio.Event) -> None:
@@ -46,13 +46,13 @@ async def _define(ownership: Ownership, partition: int, defined: asyncio.Event) 
     await insist(partial(ownership.announce, partition))
 
 
-async def _give_back(leases: LeaseKeeper, attempt: Attempt) -> None:
+async def _give_back(leases: RunLeaseRenewer, attempt: Attempt) -> None:
     attempt.is_reporting = True
     with suppress(FloError):  # Then its lease ends.
         await insist(partial(leases.release, [lease_of(attempt.task)]))
 
 
-class Crew:
+class WorkerLoop:
     """One run of a worker."""
 
     def __init__(
@@ -72,9 +72,9 @@ class Crew:
         self._presence = Presence(host, app, metadata)
         self._loop = asyncio.get_running_loop()
         self._working: dict[asyncio.Task[None], Attempt] = {}
-        self._leases: dict[int, LeaseKeeper] = {}
+        self._leases: dict[int, RunLeaseRenewer] = {}
         """By partition."""
-        self._turns = Turns(self._room)
+        self._turns = PollerFairness(self._room)
         self._takers: list[asyncio.Task[None]] = []
         self._keepers: list[asyncio.Task[None]] = []
         self._stopped = asyncio.Event()
@@ -132,19 +132,25 @@ class Crew:
         gateway, functions = self._gateway, self._functions.values()
         ownership = Ownership(gateway, functions, self._host.worker)
         await insist(ownership.check_names)
-        served: dict[int, list[Served]] = {}
+        served: dict[int, list[ServedFunction]] = {}
         for each in functions:
             for partition in gateway.partitions_of(each):
-                served.setdefault(partition, []).append(Served(each._encoded_name, each.version))
+                served.setdefault(partition, []).append(
+                    ServedFunction(each._encoded_name, each.version)
+                )
         takes: list[RunTake] = []
         announcing: list[asyncio.Task[None]] = []
         for partition, found in served.items():
             defined = asyncio.Event()
             announcing.append(self._spawn(self._keepers, _define(ownership, partition, defined)))
             self._spawn(self._takers, self._keep_defined(ownership, partition, announcing[-1]))
-            self._leases[partition] = LeaseKeeper(gateway, partition, self._host.worker, _logger)
+            self._leases[partition] = RunLeaseRenewer(
+                gateway, partition, self._host.worker, _logger
+            )
             self._spawn(self._keepers, self._leases[partition].run())
-            lines = BlockedLines(gateway, partition, {it.function: it.version or 0 for it in found})
+            lines = BlockedRunQueues(
+                gateway, partition, {it.function: it.version or 0 for it in found}
+            )
             self._spawn(
                 self._takers, lines.follow(self._host.worker, self._host.blocks, self._room)
             )
@@ -189,7 +195,7 @@ class Crew:
         with suppress(TimeoutError):
             async with asyncio.timeout(_UNLISTED_S):
                 await self._presence.listed.wait()
-        await Taker(self._gateway, take, self._turns, partial(self._begin, take.slot)).run()
+        await TaskPoller(self._gateway, take, self._turns, partial(self._begin, take.slot)).run()
 
     async def _take_suspects(self, takes: Sequence[RunTake]) -> None:
         """Takes them one at a time, so that one which kills the worker ends no other."""
@@ -217,14 +223,16 @@ class Crew:
         working.add_done_callback(partial(self._forget, leases, attempt))
         return working
 
-    def _forget(self, leases: LeaseKeeper, attempt: Attempt, working: asyncio.Task[None]) -> None:
+    def _forget(
+        self, leases: RunLeaseRenewer, attempt: Attempt, working: asyncio.Task[None]
+    ) -> None:
         del self._working[working]
         leases.forget(attempt.task)
         if self._monitor is not None:
             self._monitor.forget(attempt)
         attempt.seat.leave()
 
-    async def _serve(self, leases: LeaseKeeper, attempt: Attempt, batch: Batch | None) -> None:
+    async def _serve(self, leases: RunLeaseRenewer, attempt: Attempt, batch: Batch | None) -> None:
         if batch and batch.outranked and attempt.task.run in await asyncio.shield(batch.outranked):
             await _give_back(leases, attempt)
             return

@@ -4,10 +4,10 @@ import logging
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from flo.functions._runtime.fingerprints import is_same_code
 from flo.functions._runtime.journal import Entry, Journal
-from flo.functions._runtime.marking import is_same_code
+from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.step_ids import ACCEPTED, COMPENSATE, DIFFERS, UNASKED
-from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import cut, text_of
 from flo.wire.messages.run import NewStep, Note
 from flo.wire.messages.run_ids import format_id
@@ -52,7 +52,7 @@ class Matcher:
         """The remaining steps are compared when the code asks for them."""
         self._is_behind = False
 
-    def compare(self, step_id: bytes, mark: Mark) -> Mismatch | None:
+    def compare(self, step_id: bytes, mark: StepFingerprint) -> Mismatch | None:
         """Keeps the mark for a new step. Returns a mismatch that blocks the run."""
         journal = self._journal
         entry = journal.stored.get(step_id)
@@ -141,5 +141,5 @@ class Matcher:
         return f"step {entry.number} ({text_of(entry.step.id)}{code})"
 
 
-def _code(mark: Mark) -> str:
+def _code(mark: StepFingerprint) -> str:
     return text_of(mark.code).replace(":", ".", 1).lstrip(".")

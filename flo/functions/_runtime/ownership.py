@@ -15,7 +15,7 @@ from typing import Any
 
 from flo.exceptions import ConflictError, FloError
 from flo.functions._runtime import registration
-from flo.functions._runtime.roster import Peer, Roster
+from flo.functions._runtime.live_workers import LiveWorkers, Peer
 from flo.functions._store.endpoints import FLO, Endpoint, set_endpoint
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.values import text_of
@@ -91,7 +91,7 @@ class Ownership:
         self._gateway = gateway
         self._worker = worker
         self._url = url
-        self._roster = Roster(gateway)
+        self._roster = LiveWorkers(gateway)
         self._said: set[tuple[str, Owner | None]] = set()
         self._claims: dict[int, list[_Claim]] = {}
         for each in functions:

@@ -26,7 +26,7 @@ _NAMES_MAX = 256
 _logger = logging.getLogger("flo.worker")
 
 
-class Listing:
+class WorkerRegistration:
     """An entry in the list of workers. The work goes on whatever fails here."""
 
     def __init__(
@@ -81,7 +81,7 @@ class Listing:
         return self._gateway.ask(body, self._gateway.home(self.registration.worker))
 
 
-class Presence(Listing):
+class Presence(WorkerRegistration):
     """The listing of a worker that runs in this process."""
 
     def __init__(self, host: Host, app: App, metadata: bytes | None) -> None:

@@ -9,8 +9,8 @@ from collections.abc import Collection, Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from typing import TYPE_CHECKING
 
+from flo.functions._store.step_fingerprints import StepFingerprints
 from flo.functions._store.step_ids import COMPENSATE
-from flo.functions._store.step_marks import Marks
 from flo.wire.messages.run import Step
 from flo.wire.run_terms import StepKind
 
@@ -28,7 +28,11 @@ class Progress:
     __slots__ = ("_count", "_loaded", "_marks", "_stored")
 
     def __init__(
-        self, stored: dict[bytes, "Entry"], count: int, marks: Marks, given_up: Sequence[range]
+        self,
+        stored: dict[bytes, "Entry"],
+        count: int,
+        marks: StepFingerprints,
+        given_up: Sequence[range],
     ) -> None:
         """`given_up` has the numbers of steps without which the run was told to go on."""
         self._stored = stored

@@ -10,7 +10,7 @@ from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import ValidationError
 from flo.functions._runtime.host import Host
 from flo.functions._sourcing.projection_feed import Item
-from flo.functions._sourcing.projection_rows import STATE_BYTES_MAX, State, Stored
+from flo.functions._sourcing.projection_rows import STATE_BYTES_MAX, State, StoredProjection
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store.system_keys import WRITES_MAX
 from flo.functions.projection import Projection
@@ -37,7 +37,11 @@ class Fold:
     """It lasts for one lease, in which nobody else changes the states."""
 
     def __init__(
-        self, host: Host, projection: Projection[Any], projections: Projections, stored: Stored
+        self,
+        host: Host,
+        projection: Projection[Any],
+        projections: Projections,
+        stored: StoredProjection,
     ) -> None:
         self._host = host
         self._projection = projection

@@ -17,7 +17,7 @@ from flo.functions._runtime.middleware import with_connections
 from flo.functions._runtime.projection_fold import Fold, StuckError
 from flo.functions._sourcing import projection_leases as leases
 from flo.functions._sourcing.projection_feed import Feed, Item
-from flo.functions._sourcing.projection_rows import State, Stored, state_change
+from flo.functions._sourcing.projection_rows import State, StoredProjection, state_change
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store.values import cut, describe, text_of
 from flo.functions.projection import Projection
@@ -113,7 +113,7 @@ class Runner:
             await self._projections.sweep()
             await self._rebuilt.wait()
 
-    async def _follow(self, stored: Stored) -> None:
+    async def _follow(self, stored: StoredProjection) -> None:
         """Raises ConflictError if the projection was changed from outside."""
         feed, log = Feed(stored.definition), self._projections.log
         fold = Fold(self._host, self._projection, self._projections, stored)
@@ -131,8 +131,8 @@ class Runner:
                 self._rebuilt.set()
 
     async def _work_off(
-        self, stored: Stored, fold: Fold, items: list[Item], end: StreamId
-    ) -> Stored:
+        self, stored: StoredProjection, fold: Fold, items: list[Item], end: StreamId
+    ) -> StoredProjection:
         failures = 0
         while items:
             if self._host.stopping:
@@ -171,12 +171,14 @@ class Runner:
                 raise StuckError(item) from error
         return len(items), {}
 
-    async def _save(self, stored: Stored, position: StreamId, states: dict[str, State]) -> Stored:
+    async def _save(
+        self, stored: StoredProjection, position: StreamId, states: dict[str, State]
+    ) -> StoredProjection:
         writes = [state_change(stored, key, state) for key, state in states.items()]
         progress = stored.progress._replace(position=position, error="")
         return await self._projections.commit(stored, progress, writes)
 
-    async def _complain(self, stored: Stored, stuck: StuckError) -> Stored:
+    async def _complain(self, stored: StoredProjection, stuck: StuckError) -> StoredProjection:
         cause = stuck.__cause__ or stuck
         error = text_of(cut(f"{stuck}: {text_of(describe(cause))}", _ERROR_BYTES_MAX))
         is_new = error != stored.progress.error

@@ -18,7 +18,7 @@ from flo.functions._runtime.host import Host
 from flo.functions._store import push as pushing
 from flo.functions._store.arguments import id_of
 from flo.functions._store.gateway import Gateway
-from flo.functions._store.leases import LeaseKeeper, give_back, touch
+from flo.functions._store.leases import RunLeaseRenewer, give_back, touch
 from flo.functions._store.values import cut, text_of
 from flo.functions.app import App, Function
 from flo.functions.worker import CONCURRENCY_MAX
@@ -76,7 +76,7 @@ class Route:
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
 
-    async def _admit(self, scope: Message, receive: Receive) -> pushing.Notice:
+    async def _admit(self, scope: Message, receive: Receive) -> pushing.TaskNotification:
         if scope["method"] != "POST":
             raise _RefusalError(405, "METHOD_NOT_ALLOWED", "Flo's engine posts tasks to this URL")
         body = await _body(receive)
@@ -91,7 +91,7 @@ class Route:
             raise _RefusalError(404, "FUNCTION_NOT_FOUND", message)
         return notice
 
-    async def _serve(self, notice: pushing.Notice) -> None:
+    async def _serve(self, notice: pushing.TaskNotification) -> None:
         lease = Lease(id_of(notice.run), notice.task)
         if lease in self._serving:
             raise _over()
@@ -105,7 +105,9 @@ class Route:
         finally:
             self._serving.discard(lease)
 
-    async def _task(self, notice: pushing.Notice, lease: Lease) -> tuple[Function[Any, Any], Task]:
+    async def _task(
+        self, notice: pushing.TaskNotification, lease: Lease
+    ) -> tuple[Function[Any, Any], Task]:
         await self._connect()
         until = time.monotonic() + _PATIENCE_S
         read = partial(self._read, lease)
@@ -160,7 +162,7 @@ class Route:
         """Keeps the lease too, so that the task outlasts the engine that has posted it."""
         working = asyncio.create_task(_work(attempt), name="flo endpoint")
         working.add_done_callback(lambda _: attempt.seat.leave())
-        keeper = LeaseKeeper(self._gateway, slot_of_id(lease.run), pushing.WORKER, _logger)
+        keeper = RunLeaseRenewer(self._gateway, slot_of_id(lease.run), pushing.WORKER, _logger)
         keeper.hold(attempt.task, attempt, working)
         keeping = asyncio.create_task(keeper.run(), name="flo endpoint lease")
         try:

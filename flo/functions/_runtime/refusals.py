@@ -10,7 +10,7 @@ from flo.functions._store.values import Codec
 
 if TYPE_CHECKING:
     from flo.functions._runtime.replay import Replay
-    from flo.functions._runtime.steps import Rules
+    from flo.functions._runtime.steps import StepOptions
     from flo.functions.app import Function
 
 
@@ -63,7 +63,7 @@ def check_lock(key: str) -> None:
         raise asyncio.CancelledError
 
 
-def verify_options(function: "Function[Any, Any]", rules: "Rules") -> None:
+def verify_options(function: "Function[Any, Any]", rules: "StepOptions") -> None:
     """Raises ValidationError unless a step with these rules obeys the function's options."""
     settings = function._settings
     is_kept = {

@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from flo.exceptions import ValidationError
 from flo.functions._editions import Policy
 from flo.functions._runtime.branches import Activity, Branch, Tree, current
-from flo.functions._runtime.host import Host, Seat
-from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
+from flo.functions._runtime.host import ConcurrencySlot, Host
+from flo.functions._runtime.journal import GO_ON, Entry, Journal, TaskOutcome, blocked
 from flo.functions._runtime.matching import Matcher, Mismatch
 from flo.functions._runtime.progress import path_of
 from flo.functions._runtime.refusals import reject
 from flo.functions._store.gateway import BLOCK_MS
+from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.step_ids import UNDO
-from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import describe
-from flo.functions.outbox import Letter
+from flo.functions.outbox import UnsentMessage
 from flo.functions.secret_types import NO_SECRETS
 from flo.wire.messages.run import NewStep, RunDetails, Task
 from flo.wire.messages.run_ids import format_id
@@ -48,12 +48,12 @@ _ASK_S = 1.0
 """Between the checkpoints by which a saga learns that it was cancelled or has timed out."""
 _WIND_DOWN_S = 300.0
 """How long its running steps may take after that."""
-_STOPPED = Ending(Next.RELEASE)
+_STOPPED = TaskOutcome(Next.RELEASE)
 
 _logger = logging.getLogger("flo.worker")
 
 
-class _Parked:
+class _ParkedBranch:
     """A branch that waits until `need` of the entries have ended, or one has failed."""
 
     __slots__ = ("branch", "entries", "future", "is_pooled", "need", "new_id")
@@ -128,7 +128,7 @@ class Replay:
     )
 
     def __init__(
-        self, host: Host, task: Task, journal: Journal, seat: Seat, policy: Policy
+        self, host: Host, task: Task, journal: Journal, seat: ConcurrencySlot, policy: Policy
     ) -> None:
         self.policy = policy
         self.host = host
@@ -148,11 +148,11 @@ class Replay:
         """The code of all branches was searched for `ctx.compensate`."""
         self.searched_frame: FrameType | None = None
         """The latest one that was searched for it, with its callers."""
-        self.failure: Ending | None = None
+        self.failure: TaskOutcome | None = None
         """A saga has failed for good, so its branches begin nothing new."""
         self.is_sealed = False
         """Its rollback has begun: the code runs only to register the undos, and stores nothing."""
-        self.withheld: list[tuple[NewStep, Letter | None]] = []
+        self.withheld: list[tuple[NewStep, UnsentMessage | None]] = []
         """The new values and posts of a sealed replay. They are stored if a new undo follows."""
         self.refusal: ValidationError | None = None
         """Why a strict run fails without a rollback."""
@@ -160,11 +160,11 @@ class Replay:
         self._seat = seat
         self._loop = asyncio.get_running_loop()
         self._news: asyncio.Future[None] | None = None
-        self._ending: Ending | None = None
-        self._waiting: set[_Parked] = set()
+        self._ending: TaskOutcome | None = None
+        self._waiting: set[_ParkedBranch] = set()
         """Their turn is not known yet."""
-        self._ready: list[tuple[int, int, _Parked]] = []
-        self._beginning: list[_Parked] = []
+        self._ready: list[tuple[int, int, _ParkedBranch]] = []
+        self._beginning: list[_ParkedBranch] = []
         """They want to do something new."""
         self._timer: asyncio.TimerHandle | None = None
         self._watch: asyncio.Task[RunDetails] | None = None
@@ -216,12 +216,12 @@ class Replay:
         if self.tree.is_closed:
             raise asyncio.CancelledError
 
-    def ask(self, step_id: bytes, mark: Mark) -> None:
+    def ask(self, step_id: bytes, mark: StepFingerprint) -> None:
         """Gives a new step its mark, or compares that of the stored one. May end the task."""
         if not self.tree.is_closed and (mismatch := self.matcher.compare(step_id, mark)):
             self._block_for(mismatch)
 
-    def add(self, step: NewStep, letter: Letter | None = None) -> Entry:
+    def add(self, step: NewStep, letter: UnsentMessage | None = None) -> Entry:
         self.check_open()
         if self.is_sealed:
             raise asyncio.CancelledError
@@ -266,7 +266,7 @@ class Replay:
             await asyncio.sleep(pause_s)
         self.check_open()
         if not self.may_begin():
-            parked = _Parked(self.branch())
+            parked = _ParkedBranch(self.branch())
             parked.new_id = new_id
             self._beginning.append(parked)
             await self._park(parked)
@@ -280,7 +280,7 @@ class Replay:
         turn = _turn_of(entries, need or 1)
         if turn and self.tree.size == 1:
             return turn
-        parked = _Parked(self.branch(), entries, need)
+        parked = _ParkedBranch(self.branch(), entries, need)
         if turn:
             heappush(self._ready, (turn, id(parked), parked))
         else:
@@ -300,7 +300,7 @@ class Replay:
 
     def refuse(self, error: ValidationError) -> NoReturn:
         """Fails the run in a way that its code cannot catch."""
-        self.end(Ending(Next.FAIL, describe(error)))
+        self.end(TaskOutcome(Next.FAIL, describe(error)))
         raise asyncio.CancelledError
 
     def block(self, reason: str) -> NoReturn:
@@ -323,7 +323,7 @@ class Replay:
             for _, _, parked in self._ready:
                 self.abandon(parked.entries)
             self.journal.abandon_unread()
-        self.end(Ending(Next.CONTINUE, data))
+        self.end(TaskOutcome(Next.CONTINUE, data))
         raise asyncio.CancelledError
 
     def doubt(self, entry: Entry, reason: str) -> None:
@@ -348,7 +348,7 @@ class Replay:
             return []
         return progress.ahead({each for *_, parked in self._ready for each in parked.entries})
 
-    def end(self, ending: Ending) -> None:
+    def end(self, ending: TaskOutcome) -> None:
         """Ends the task. Nothing that the code does from now on has an effect."""
         if self._ending is None:
             if self.matcher.is_behind:
@@ -380,7 +380,7 @@ class Replay:
         if self._news is not None and not self._news.done():
             self._news.set_result(None)
 
-    async def _park(self, parked: _Parked) -> int:
+    async def _park(self, parked: _ParkedBranch) -> int:
         self.tree.hold(parked.branch)
         self.wake()
         try:
@@ -392,7 +392,7 @@ class Replay:
 
     # --- for the worker ---
 
-    async def drive(self, root: Coroutine[Any, Any, None]) -> Ending:
+    async def drive(self, root: Coroutine[Any, Any, None]) -> TaskOutcome:
         """Runs `root`, which calls `end`, until the task is over. Raises what checkpoints raise."""
         self.tree.plant(root)
         if self.journal.is_guarded:
@@ -445,9 +445,9 @@ class Replay:
         elif not is_idle or not (self._waiting or self._beginning):
             await self._listen()
         elif activity is Activity.JOINED and not (self._beginning or self._is_paused):
-            self.end(Ending(Next.WAIT, amount=self._least()))
+            self.end(TaskOutcome(Next.WAIT, amount=self._least()))
         elif self._is_leaving:
-            self.end(Ending(Next.RELEASE))
+            self.end(TaskOutcome(Next.RELEASE))
         else:
             # The run cannot sleep, but the children that it waits for may need its seat.
             self._seat.leave()
@@ -469,7 +469,7 @@ class Replay:
         self._news = self._loop.create_future()
         await asyncio.wait([self._news], timeout=CHECKPOINT_S)
 
-    async def _wind_down(self, failure: Ending, activity: Activity) -> None:
+    async def _wind_down(self, failure: TaskOutcome, activity: Activity) -> None:
         """Ends the code of a failed saga, unless a branch may still register an undo."""
         if self.is_sealed:
             is_behind = any(not each.startswith(UNDO) for each in self.journal.stored)
@@ -477,9 +477,9 @@ class Replay:
                 await self._listen()
                 return
         elif self._is_paused:
-            failure = Ending(Next.RELEASE)
+            failure = TaskOutcome(Next.RELEASE)
         elif any(each.step.kind == StepKind.CALL for one in self._waiting for each in one.entries):
-            failure = Ending(Next.WAIT, amount=self._least())
+            failure = TaskOutcome(Next.WAIT, amount=self._least())
         self.end(failure)
 
     async def _resume(self) -> None:

@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 from flo.exceptions import StepError
 from flo.functions._runtime import refusals, steps
 from flo.functions._runtime.branches import Tree
-from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
+from flo.functions._runtime.journal import GO_ON, Entry, Journal, TaskOutcome, blocked
 from flo.functions._runtime.replay import Replay
+from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.step_ids import COMPENSATE, ROLLBACK, ROLLED_BACK, UNDO
-from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import Codec, describe, text_of
 from flo.functions.app import Function
 from flo.wire.messages.run import NewStep
@@ -29,7 +29,7 @@ _logger = logging.getLogger("flo.worker")
 
 class Undo(NamedTuple):
     work: Callable[[], object]
-    rules: steps.Rules
+    rules: steps.StepOptions
     function: Function[Any, Any] | None = None
     """Whose code it is."""
 
@@ -50,7 +50,7 @@ class _NoResult(Codec[None]):
 _NO_RESULT = _NoResult(None)
 
 
-def register(replay: Replay, name: str, undo: Undo, mark: Mark) -> None:
+def register(replay: Replay, name: str, undo: Undo, mark: StepFingerprint) -> None:
     """Stores that there is an undo, so that a replay which does not come here knows of its lack."""
     place = steps.place_of(replay, StepKind.VALUE, f"compensate {name}")
     replay.ask(COMPENSATE + place.id, mark)
@@ -136,7 +136,7 @@ class Rollback(Replay):
     def _heed_stop(self) -> None:
         """A rollback goes on through a cancel."""
 
-    async def run(self, undos: dict[bytes, Undo], rules: steps.Rules) -> Ending:
+    async def run(self, undos: dict[bytes, Undo], rules: steps.StepOptions) -> TaskOutcome:
         """`rules` are those of the function, with its timeout. Raises what checkpoints raise."""
         journal = self.journal
         error = journal.rollback
@@ -144,29 +144,31 @@ class Rollback(Replay):
         journal.abandon_waits(but=UNDO)
         if journal.has_news:
             if rules.timeout_ms is not None:
-                return Ending(Next.RELEASE)
+                return TaskOutcome(Next.RELEASE)
             await journal.report(GO_ON)
         ending = await self.drive(self._play(undos, rules))
         if ending.next is Next.FAIL:
-            return Ending(Next.FAIL, b"%b; its rollback has stopped: %b" % (error, ending.output))
+            return TaskOutcome(
+                Next.FAIL, b"%b; its rollback has stopped: %b" % (error, ending.output)
+            )
         if ending.next is not Next.COMPLETE:
             return ending
         journal.add(NewStep(ROLLED_BACK, b"rolled back", _VALUE, _DONE))
-        return Ending(Next.FAIL, error)
+        return TaskOutcome(Next.FAIL, error)
 
-    async def _play(self, undos: dict[bytes, Undo], rules: steps.Rules) -> None:
+    async def _play(self, undos: dict[bytes, Undo], rules: steps.StepOptions) -> None:
         try:
             self.end(await self._undo_all(undos, rules))
         except BaseException as error:
-            self.end(Ending(Next.AGAIN, describe(error)))
+            self.end(TaskOutcome(Next.AGAIN, describe(error)))
             raise
 
-    async def _undo_all(self, undos: dict[bytes, Undo], rules: steps.Rules) -> Ending:
+    async def _undo_all(self, undos: dict[bytes, Undo], rules: steps.StepOptions) -> TaskOutcome:
         limit_ms = rules.timeout_ms
         for key, registered in reversed(self.journal.undos.items()):
             if limit_ms is not None and self.journal.has_advanced:
                 # The function's timeout counts for a task, so each undo gets one.
-                return Ending(Next.RELEASE)
+                return TaskOutcome(Next.RELEASE)
             name = registered.removeprefix(b"compensate ")
             is_new = UNDO + key not in self.journal.stored
             if key not in undos:
@@ -177,11 +179,13 @@ class Rollback(Replay):
             if limit_ms is not None:
                 own = own._replace(timeout_ms=min(own.timeout_ms or limit_ms, limit_ms))
             try:
-                await steps.step(self, steps.Place(UNDO + key, name, _STEP), work, _NO_RESULT, own)
+                await steps.step(
+                    self, steps.StepHeader(UNDO + key, name, _STEP), work, _NO_RESULT, own
+                )
             except StepError as failure:
                 if is_new:
                     _logger.error("run %s: the compensation %s", format_id(self.task.run), failure)
-        return Ending(Next.COMPLETE)
+        return TaskOutcome(Next.COMPLETE)
 
 
 def _lack_of(undo: bytes, error: bytes) -> str:

@@ -7,7 +7,7 @@ if TYPE_CHECKING:
     from flo.functions._runtime.host import Host
     from flo.functions._runtime.progress_writer import ProgressWriter
     from flo.functions._runtime.replay import Replay
-    from flo.functions._runtime.telemetry import Observation
+    from flo.functions._runtime.telemetry import TelemetryScope
     from flo.functions.app import Function
     from flo.wire.messages.run import Task
 
@@ -39,7 +39,7 @@ class Scope:
         self.replay: Replay | None = None
         self.progress: ProgressWriter | None = None
         """None where nothing is stored."""
-        self.observation: Observation | None = None
+        self.observation: TelemetryScope | None = None
         self.failed_steps: dict[str, bytes] = {}
         """The tracebacks of the latest ones, by name."""
 
@@ -61,7 +61,7 @@ class Scope:
         self.failed_steps.clear()
 
 
-class Running(NamedTuple):
+class RunningAttempt(NamedTuple):
     """An attempt of a function, or of one of its steps."""
 
     scope: Scope
@@ -70,4 +70,4 @@ class Running(NamedTuple):
     attempts: int
 
 
-running: ContextVar[Running | None] = ContextVar("flo run", default=None)
+running: ContextVar[RunningAttempt | None] = ContextVar("flo run", default=None)

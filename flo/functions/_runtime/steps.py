@@ -12,18 +12,18 @@ from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
 from flo.functions._runtime import refusals
 from flo.functions._runtime.branches import current
+from flo.functions._runtime.fingerprints import mark_of_values
 from flo.functions._runtime.journal import Entry
-from flo.functions._runtime.marking import mark_of_values
 from flo.functions._runtime.replay import Replay
-from flo.functions._runtime.scope import Running, Scope, running
+from flo.functions._runtime.scope import RunningAttempt, Scope, running
 from flo.functions._runtime.time_limits import limited
 from flo.functions._runtime.tracebacks import format_step
 from flo.functions._store.event_records import Event, data_of
 from flo.functions._store.gateway import Target, result_codec, verify_input
-from flo.functions._store.step_marks import PAGE_STEPS, Mark
+from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprint
 from flo.functions._store.values import Codec, cut, describe, text_of
-from flo.functions.outbox import Letter, letter_of
-from flo.wire.messages.engine_terms import Listen, encode_listen
+from flo.functions.outbox import UnsentMessage, letter_of
+from flo.wire.messages.engine_terms import EventWait, encode_listen
 from flo.wire.messages.run import NewStep, RunStart, Step
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import NAME_BYTES_MAX, StepKind, StepStatus
@@ -43,7 +43,7 @@ _logger = logging.getLogger("flo.worker")
 _T = TypeVar("_T")
 
 
-class Rules(NamedTuple):
+class StepOptions(NamedTuple):
     """The options of a context."""
 
     attempts: int
@@ -52,20 +52,22 @@ class Rules(NamedTuple):
     name: str | None = None
 
 
-class Place(NamedTuple):
+class StepHeader(NamedTuple):
     """The first fields of a step."""
 
     id: bytes
     name: bytes
     kind: int
 
-    def part(self, number: int) -> "Place":
-        return Place(b"%b.%d" % (self.id, number), self.name, self.kind)
+    def part(self, number: int) -> "StepHeader":
+        return StepHeader(b"%b.%d" % (self.id, number), self.name, self.kind)
 
 
-def place_of(replay: Replay, kind: StepKind, name: str, mark: Mark | None = None) -> Place:
+def place_of(
+    replay: Replay, kind: StepKind, name: str, mark: StepFingerprint | None = None
+) -> StepHeader:
     prefixed, encoded, number = _spelled(kind, name)
-    place = build(Place, (replay.named_branch().next_id(prefixed), encoded, number))
+    place = build(StepHeader, (replay.named_branch().next_id(prefixed), encoded, number))
     if mark is not None:
         replay.ask(place.id, mark)
     return place
@@ -77,7 +79,7 @@ def _spelled(kind: StepKind, name: str) -> tuple[bytes, bytes, int]:
     return _PREFIXES[kind] + encoded, encoded, int(kind)
 
 
-def admit(replay: Replay, place: Place, verify: Callable[..., None], *args: object) -> None:
+def admit(replay: Replay, place: StepHeader, verify: Callable[..., None], *args: object) -> None:
     """Has a strict run verify a value that it passes on, unless that has left already."""
     if replay.journal.is_strict and place.id not in replay.journal.stored:
         try:
@@ -94,7 +96,11 @@ def is_permanent(error: BaseException) -> bool:
 
 
 async def step(
-    replay: Replay, place: Place, work: Callable[[], object], codec: Codec[_T], rules: Rules
+    replay: Replay,
+    place: StepHeader,
+    work: Callable[[], object],
+    codec: Codec[_T],
+    rules: StepOptions,
 ) -> _T:
     name = place.name.decode()
     stored = replay.journal.stored
@@ -129,10 +135,10 @@ def _unreadable(entry: Entry, error: ValidationError) -> str:
 
 async def _try(
     replay: Replay,
-    place: Place,
+    place: StepHeader,
     work: Callable[[], object],
     codec: Codec[Any],
-    rules: Rules,
+    rules: StepOptions,
     *,
     tries: int,
 ) -> Entry:
@@ -142,7 +148,7 @@ async def _try(
     replay.tree.hold(branch)
     current.set(None)
     outer = running.get()
-    running.set(outer and build(Running, (outer.scope, name, tries, rules.attempts)))
+    running.set(outer and build(RunningAttempt, (outer.scope, name, tries, rules.attempts)))
     observation = outer and outer.scope.observation and outer.scope.observation.of_step()
     try:
         begun = replay.host.run_step(name, work)
@@ -197,7 +203,7 @@ def backoff_ms(first_ms: int, most_ms: int, failures: int, seed: bytes) -> int:
     return pause_ms - crc32(seed) % (pause_ms // 4 + 1)
 
 
-async def _wait(replay: Replay, new: NewStep, letter: Letter | None = None) -> Entry:
+async def _wait(replay: Replay, new: NewStep, letter: UnsentMessage | None = None) -> Entry:
     entry = replay.journal.stored.pop(new.id, None)
     if entry is None:
         await replay.begin(new.id)
@@ -206,11 +212,11 @@ async def _wait(replay: Replay, new: NewStep, letter: Letter | None = None) -> E
     return entry
 
 
-async def sleep(replay: Replay, place: Place, ms: int) -> None:
+async def sleep(replay: Replay, place: StepHeader, ms: int) -> None:
     await _wait(replay, NewStep(*place, _OPEN, ms=ms))
 
 
-async def sleep_until(replay: Replay, place: Place, at_ms: int) -> None:
+async def sleep_until(replay: Replay, place: StepHeader, at_ms: int) -> None:
     """Sleeps again if the partition's time has run ahead of the worker's clock."""
     part, now_ms = 0, replay.host.gateway.now_ms
     while not part or place.part(part).id in replay.journal.stored or now_ms() < at_ms:
@@ -222,7 +228,7 @@ async def sleep_until(replay: Replay, place: Place, at_ms: int) -> None:
 
 
 async def receive(
-    replay: Replay, place: Place, codec: Codec[_T], ms: int | None, default: _T
+    replay: Replay, place: StepHeader, codec: Codec[_T], ms: int | None, default: _T
 ) -> _T:
     replay.has_received = True
     entry = await _wait(replay, NewStep(*place, _OPEN, ms=ms))
@@ -232,7 +238,13 @@ async def receive(
 
 
 async def wait_for(
-    replay: Replay, place: Place, codec: Codec[_T], listen: Listen, *, ms: int | None, default: _T
+    replay: Replay,
+    place: StepHeader,
+    codec: Codec[_T],
+    listen: EventWait,
+    *,
+    ms: int | None,
+    default: _T,
 ) -> _T:
     """The report adds the position from which on events count."""
     entry = await _next_event(replay, NewStep(*place, _OPEN, encode_listen(listen), ms))
@@ -243,7 +255,7 @@ async def wait_for(
 
 async def _next_event(replay: Replay, new: NewStep) -> Entry:
     """With early events, a wait that has heard what another one has taken goes on in a new part."""
-    journal, place, ms = replay.journal, Place(*new[:3]), new.ms
+    journal, place, ms = replay.journal, StepHeader(*new[:3]), new.ms
     part, until_ms = 0, None
     while True:
         entry = journal.stored.pop(new.id, None)
@@ -271,13 +283,13 @@ async def _next_event(replay: Replay, new: NewStep) -> Entry:
             new = new._replace(ms=max(0, until_ms - replay.host.gateway.now_ms()))
 
 
-async def emit(replay: Replay, place: Place, event: Event) -> str:
+async def emit(replay: Replay, place: StepHeader, event: Event) -> str:
     """Returns the id that the event had the first time."""
     if place.id not in replay.journal.stored:
         # A stopping worker must not store the emit without a wait that follows it.
         await replay.begin(place.id)
     event = event._replace(source=format_id(replay.task.run))
-    letter = Letter(f"emit {event.name}", (), 0, None, event.id, event)
+    letter = UnsentMessage(f"emit {event.name}", (), 0, None, event.id, event)
     return remember(replay, place, event.id.encode(), letter).partition(b" ")[0].decode()
 
 
@@ -303,13 +315,19 @@ def _outcome(replay: Replay, entry: Entry, codec: Codec[_T], what: str) -> _T:
         raise StepError(name, str(error)) from None
 
 
-def _call_letter(target: Target, start: RunStart, *, inherits: bool = True) -> Letter:
+def _call_letter(target: Target, start: RunStart, *, inherits: bool = True) -> UnsentMessage:
     # A name needs no check: the wait gets the refusal.
     return letter_of("call", start, None if isinstance(target, str) else target, inherits=inherits)
 
 
 async def call(
-    replay: Replay, place: Place, target: Target, start: RunStart, ms: int | None, *, inherits: bool
+    replay: Replay,
+    place: StepHeader,
+    target: Target,
+    start: RunStart,
+    ms: int | None,
+    *,
+    inherits: bool,
 ) -> object:
     new = NewStep(*place, _OPEN, ms=ms, child=start.run)
     entry = await _wait(replay, new, _call_letter(target, start, inherits=inherits))
@@ -318,7 +336,7 @@ async def call(
 
 async def call_each(
     replay: Replay,
-    place: Place,
+    place: StepHeader,
     target: Target,
     values: Sequence[object],
     *,
@@ -359,7 +377,7 @@ async def call_each(
     return results
 
 
-async def first(replay: Replay, place: Place, rivals: Sequence[Awaitable[_T]]) -> _T:
+async def first(replay: Replay, place: StepHeader, rivals: Sequence[Awaitable[_T]]) -> _T:
     tasks = [asyncio.ensure_future(each) for each in rivals]
     entry = replay.journal.stored.pop(place.id, None)
     try:
@@ -378,12 +396,14 @@ async def first(replay: Replay, place: Place, rivals: Sequence[Awaitable[_T]]) -
     return winner.result()
 
 
-async def checkpoint(replay: Replay, place: Place) -> None:
+async def checkpoint(replay: Replay, place: StepHeader) -> None:
     entry = replay.journal.stored.pop(place.id, None)
     await replay.until((entry or replay.finish(NewStep(*place, _DONE), stored_first=True),))
 
 
-def remember(replay: Replay, place: Place, output: bytes, letter: Letter | None = None) -> bytes:
+def remember(
+    replay: Replay, place: StepHeader, output: bytes, letter: UnsentMessage | None = None
+) -> bytes:
     """Returns the output that this place had the first time; only then the letter leaves."""
     entry = replay.journal.stored.pop(place.id, None)
     if entry is not None:

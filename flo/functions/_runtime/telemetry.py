@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from opentelemetry.trace import Span
 
 
-class Observation:
+class TelemetryScope:
     """Lasts from its creation until `close`, in one asyncio task."""
 
     def __init__(self, tracer: CallTracer | None, headers: Headers, *, has_sentry: bool) -> None:
@@ -42,9 +42,9 @@ class Observation:
         if has_sentry:
             self._isolate(run, facts)
 
-    def of_step(self) -> "Observation":
+    def of_step(self) -> "TelemetryScope":
         """Begins the observation of the current step."""
-        return Observation(self._tracer, (), has_sentry=self._has_sentry)
+        return TelemetryScope(self._tracer, (), has_sentry=self._has_sentry)
 
     def fail(self, error: BaseException) -> None:
         if self._tracer is not None and self._span is not None:
@@ -73,12 +73,12 @@ class Observation:
             scope.add_event_processor(_without_repetition)
 
 
-def observe(tracer: CallTracer | None, headers: Headers) -> Observation | None:
+def observe(tracer: CallTracer | None, headers: Headers) -> TelemetryScope | None:
     """Begins the observation of the current task."""
     has_sentry = "sentry_sdk" in sys.modules and _is_sentry_active()
     if tracer is None and not has_sentry:
         return None
-    return Observation(tracer, headers, has_sentry=has_sentry)
+    return TelemetryScope(tracer, headers, has_sentry=has_sentry)
 
 
 def _is_sentry_active() -> bool:

@@ -73,7 +73,7 @@ class TimeLimit:
         self._on_expiry([*self._calls, *(self._interrupt() if self._interrupt else ())])
 
 
-class Unwinding(asyncio.Future[None]):
+class TimedOutAwait(asyncio.Future[None]):
     """Stands for timed-out code that a task awaits directly: the task cannot go on without it."""
 
 
@@ -81,11 +81,11 @@ async def limited(
     work: Awaitable[_T], ms: int, on_expiry: Callable[[Collection[Pending]], None]
 ) -> _T:
     """Cancels the work after `ms`, and raises TimeoutError when it has given way."""
-    timeout, unwinding = asyncio.timeout(None), list[Unwinding]()
+    timeout, unwinding = asyncio.timeout(None), list[TimedOutAwait]()
 
-    def interrupt() -> list[Unwinding]:
+    def interrupt() -> list[TimedOutAwait]:
         timeout.reschedule(0)
-        unwinding.append(Unwinding())
+        unwinding.append(TimedOutAwait())
         return unwinding
 
     try:

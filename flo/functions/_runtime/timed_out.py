@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from flo._rpc.retry_loop import EAGER_PAUSES, insist
 from flo.exceptions import FloError, NotConnectedError
-from flo.functions._runtime.time_limits import TIMEOUT_ERROR, Pending, Unwinding
+from flo.functions._runtime.time_limits import TIMEOUT_ERROR, Pending, TimedOutAwait
 from flo.functions._store import timeout_markers as markers
 from flo.functions._store.values import text_of
 from flo.wire.messages.run import Step, Task
@@ -134,7 +134,7 @@ class Timeouts:
 
     def _count(self, calls: Collection[Pending]) -> None:
         for call in calls:
-            if isinstance(call, Unwinding) and not call.done():
+            if isinstance(call, TimedOutAwait) and not call.done():
                 self.is_hung = True
                 call.add_done_callback(self._unwound)
         if self._host.timed_out.add(calls):

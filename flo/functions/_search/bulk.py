@@ -43,7 +43,7 @@ class Position(NamedTuple):
     cursor: int = 0
 
 
-class Bulk(ABC):
+class BulkOperation(ABC):
     """One pass, or some pages of it. It counts what it has done in `result`."""
 
     _VERB: ClassVar[str]
@@ -175,7 +175,7 @@ class Bulk(ABC):
         return self._gateway.persist(call, monotonic() + self._outage_s)
 
 
-class BulkRetry(Bulk):
+class BulkRetry(BulkOperation):
     _VERB = "retry"
     _USUAL = mask_of(("failed", "timed_out"))
     _POSSIBLE = _USUAL | mask_of(("cancelled",))
@@ -228,7 +228,7 @@ def _has_derived_id(run: wire.RunSummary) -> bool:
     return time_of_id(run.run) > run.created_ms + _DAY_MS
 
 
-class BulkCancel(Bulk):
+class BulkCancel(BulkOperation):
     _VERB = "cancel"
     _USUAL = mask_of(("ready", "running", "waiting", "delayed"))
     _POSSIBLE = _USUAL | mask_of(("blocked",))
@@ -261,7 +261,7 @@ class BulkCancel(Bulk):
         return has_ended or decode_stop(_memo(now)) is not None
 
 
-class BulkDelete(Bulk):
+class BulkDelete(BulkOperation):
     _VERB = "delete"
     _USUAL = _POSSIBLE = mask_of(("completed", "failed", "cancelled", "timed_out"))
 

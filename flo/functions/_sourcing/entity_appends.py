@@ -15,7 +15,7 @@ from flo.exceptions import (
     ValidationError,
     ValueTooLargeError,
 )
-from flo.functions._sourcing.entity_contention import Place
+from flo.functions._sourcing.entity_contention import QueuePosition
 from flo.functions._sourcing.entity_rows import TOMBSTONE, Entity, info_of, links_of
 from flo.functions._sourcing.entity_sequences import Sequences
 from flo.functions._sourcing.event_search import find_event
@@ -37,7 +37,7 @@ RECORD_BYTES_MAX = REPORT_BYTES_MAX // 2 - (4 << 10)
 LINK_KEEP_MS = 30 * 86_400_000
 
 
-class _Door:
+class _AppendLock:
     """The appends of one client wait here, so only one of them at a time stands in the line."""
 
     def __init__(self) -> None:
@@ -61,7 +61,7 @@ class _Door:
                 raise
 
 
-_doors: WeakValueDictionary[tuple[Gateway, str], _Door] = WeakValueDictionary()
+_doors: WeakValueDictionary[tuple[Gateway, str], _AppendLock] = WeakValueDictionary()
 _sequences: WeakValueDictionary[Gateway, Sequences] = WeakValueDictionary()
 # The appends that hold their locks go on only in the parent.
 after_fork(_doors.clear)
@@ -101,7 +101,7 @@ class Append:
         self._expected = expected
         self._sift = sift
         self._key = None if event.key is None else entity.keys + event.key.encode()
-        self._place = Place(entity)
+        self._place = QueuePosition(entity)
 
     async def run(self) -> Appended:
         entity = self._entity
@@ -109,7 +109,7 @@ class Append:
         sequences = _sequences.setdefault(entity.gateway, Sequences(entity.gateway))
         await sequences.prepare()
         with sequences.wanting(self._event.id):
-            async with _doors.setdefault((entity.gateway, entity.id), _Door()).passed():
+            async with _doors.setdefault((entity.gateway, entity.id), _AppendLock()).passed():
                 is_new = False
                 try:
                     event, is_new = await self._commit()

@@ -20,7 +20,7 @@ _LOOK_MS = 500
 """A place that expires wakes nobody."""
 
 
-class Place:
+class QueuePosition:
     """Of one append. Later places sort first, so the next key is that of the writer ahead."""
 
     def __init__(self, entity: Entity) -> None:

@@ -8,7 +8,7 @@ from hashlib import blake2b
 from typing import NamedTuple
 
 from flo.functions._sourcing.log import START, before, event_of, name_in
-from flo.functions._sourcing.projection_rows import GLOBAL, Definition, Stored
+from flo.functions._sourcing.projection_rows import GLOBAL, Definition, StoredProjection
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store.event_records import fits
 from flo.functions._store.gateway import BLOCK_MS
@@ -70,11 +70,13 @@ class Feed:
         return key_of(value) if isinstance(value, str | int | float) else GLOBAL
 
 
-class Chase:
+class CatchUpWaiter:
     """Waits until a projection has applied its events up to `target`; with `key`, those of that
     state. It has also if none lies between, however far its position is."""
 
-    def __init__(self, core: Projections, stored: Stored, target: StreamId, key: str = "") -> None:
+    def __init__(
+        self, core: Projections, stored: StoredProjection, target: StreamId, key: str = ""
+    ) -> None:
         self.core = core
         self.stored = stored
         self.target = target

@@ -8,7 +8,7 @@ from contextlib import suppress
 from os import urandom
 
 from flo.exceptions import ConflictError
-from flo.functions._sourcing.projection_rows import LEASE, PROGRESS, Stored, encode
+from flo.functions._sourcing.projection_rows import LEASE, PROGRESS, StoredProjection, encode
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store import system_keys as system
 from flo.wire.messages.engine import SystemChange
@@ -20,7 +20,9 @@ def new_token() -> str:
     return urandom(12).hex()
 
 
-async def acquire(projections: Projections, stored: Stored, token: str) -> Stored | None:
+async def acquire(
+    projections: Projections, stored: StoredProjection, token: str
+) -> StoredProjection | None:
     """None if another runner has the lease, or the projection has changed since it was read."""
     if stored.lease is not None and stored.progress.holder != token:
         return None
@@ -49,7 +51,7 @@ async def release(projections: Projections, name: str, token: str) -> None:
 
 async def _extend(
     projections: Projections,
-    stored: Stored,
+    stored: StoredProjection,
     token: str,
     expected: dict[bytes, int],
     *others: SystemChange,

@@ -89,7 +89,7 @@ class Progress(NamedTuple):
         return self._replace(epoch=self.epoch + 1, holder="", feeds=0, has_saved=False)
 
 
-class Stored(NamedTuple):
+class StoredProjection(NamedTuple):
     """A projection at one moment."""
 
     definition: Definition
@@ -136,7 +136,7 @@ def encode(fields: Definition | Progress) -> bytes:
     return _write(named).encode()
 
 
-def stored_of(rows: Mapping[bytes, SystemRow]) -> Stored | None:
+def stored_of(rows: Mapping[bytes, SystemRow]) -> StoredProjection | None:
     """`rows` are those of one projection, by their last part."""
     if DEFINITION not in rows or PROGRESS not in rows:
         return None
@@ -148,7 +148,9 @@ def stored_of(rows: Mapping[bytes, SystemRow]) -> Stored | None:
     progress["position"] = StreamId(*progress["position"])
     definition = definition._replace(events=tuple(definition.events))
     version = rows[PROGRESS].version
-    return Stored(definition, Progress(**progress), version, rows.get(LEASE), rows.get(BATCH))
+    return StoredProjection(
+        definition, Progress(**progress), version, rows.get(LEASE), rows.get(BATCH)
+    )
 
 
 def status_of(progress: Progress) -> Literal["active", "rebuilding", "paused", "error"]:
@@ -157,7 +159,7 @@ def status_of(progress: Progress) -> Literal["active", "rebuilding", "paused", "
     return "rebuilding" if progress.is_rebuilding else "active"
 
 
-def state_change(stored: Stored, key: str, state: State) -> SystemChange:
+def state_change(stored: StoredProjection, key: str, state: State) -> SystemChange:
     """Its row has a line of JSON, and the data."""
     value = b"%b\n%b" % (_write(state[1:]).encode(), state.data)
     return SystemChange(states_of(stored.progress.life) + key.encode(), value)

@@ -16,7 +16,7 @@ from flo.functions._sourcing.projection_rows import (
     Progress,
     Rebuild,
     State,
-    Stored,
+    StoredProjection,
 )
 from flo.functions._store import system_keys as system
 from flo.functions._store.arguments import name_of
@@ -41,12 +41,12 @@ class Projections:
         self.slot = gateway.home(rows.PROJECTIONS)
         self.log = log or Log(gateway, EVENTS)
 
-    async def find(self, name: str) -> Stored | None:
+    async def find(self, name: str) -> StoredProjection | None:
         name_of("projection name", name)
         page = await self.page(rows.rows_of(name))
         return rows.stored_of({row.key.rpartition(b"/")[2]: row for row in page.rows})
 
-    async def get(self, name: str) -> Stored:
+    async def get(self, name: str) -> StoredProjection:
         """Raises NotFoundError."""
         stored = await self.find(name)
         if stored is None:
@@ -58,7 +58,7 @@ class Projections:
             )
         return stored
 
-    async def all(self) -> list[Stored]:
+    async def all(self) -> list[StoredProjection]:
         found = await system.scan(self.gateway, self.slot, rows.ALL)
         each_one = [
             rows.stored_of({row.key.rpartition(b"/")[2]: row for row in its_rows})
@@ -78,12 +78,12 @@ class Projections:
         page: SystemRows = await self.gateway.ask(body, self.slot, wait_ms)
         return seen if page.digest is None else page.digest
 
-    async def state(self, stored: Stored, key: str) -> State | None:
+    async def state(self, stored: StoredProjection, key: str) -> State | None:
         full = rows.states_of(stored.progress.life) + key.encode()
         row = await system.get(self.gateway, self.slot, full)
         return None if row is None else rows.state_of(row)
 
-    async def states(self, stored: Stored) -> AsyncIterator[tuple[str, State]]:
+    async def states(self, stored: StoredProjection) -> AsyncIterator[tuple[str, State]]:
         prefix, after = rows.states_of(stored.progress.life), b""
         while found := (await self.page(prefix, after)).rows:
             for row in found:
@@ -91,8 +91,8 @@ class Projections:
             after = found[-1].key
 
     async def commit(
-        self, stored: Stored, progress: Progress, writes: Sequence[SystemChange] = ()
-    ) -> Stored:
+        self, stored: StoredProjection, progress: Progress, writes: Sequence[SystemChange] = ()
+    ) -> StoredProjection:
         """Raises ConflictError if the projection has changed since it was read."""
         if (
             progress.rebuild is not None
@@ -111,14 +111,16 @@ class Projections:
         version = await system.commit(self.gateway, self.slot, {key: stored.version}, changes)
         return stored._replace(progress=progress, version=version)
 
-    async def change(self, name: str, decide: Callable[[Stored], Change | None]) -> Stored | None:
+    async def change(
+        self, name: str, decide: Callable[[StoredProjection], Change | None]
+    ) -> StoredProjection | None:
         """Commits what `decide` makes of the projection, if anything. It may be asked again."""
         while (decided := decide(stored := await self.get(name))) is not None:
             with suppress(ConflictError):
                 return await self.commit(stored, *decided)
         return None
 
-    async def define(self, definition: Definition) -> Stored:
+    async def define(self, definition: Definition) -> StoredProjection:
         """A definition of a lower version than the stored one changes nothing. With a higher one,
         another key or mode, or other SQL, the states are built anew."""
         check(definition)
@@ -136,7 +138,7 @@ class Projections:
                 return await self.commit(stored._replace(definition=definition), progress, writes)
 
     async def pause(self, name: str, is_paused: bool) -> bool:
-        def decide(stored: Stored) -> Change | None:
+        def decide(stored: StoredProjection) -> Change | None:
             if stored.progress.is_paused == is_paused:
                 return None
             progress = stored.progress.fenced() if is_paused else stored.progress
@@ -144,7 +146,7 @@ class Projections:
 
         return await self.change(name, decide) is not None
 
-    async def rebuild(self, name: str, start: StreamId = START) -> Stored:
+    async def rebuild(self, name: str, start: StreamId = START) -> StoredProjection:
         """Begins again with empty states behind `start`, also during another rebuild."""
         end = (await self.log.info()).last
         total = await self.log.count(start, end)
@@ -159,7 +161,7 @@ class Projections:
     async def cancel(self, name: str) -> bool:
         """Goes back to the states before the rebuild, if one is under way. Raises ConflictError."""
 
-        def decide(stored: Stored) -> Change | None:
+        def decide(stored: StoredProjection) -> Change | None:
             progress, rebuild = stored.progress, stored.progress.rebuild
             if rebuild is None or not progress.is_rebuilding:
                 return None
@@ -204,23 +206,25 @@ class Projections:
         writes = tuple([SystemChange(row.key, None) for row in found])
         await system.commit(self.gateway, self.slot, {}, writes)
 
-    async def _new(self, definition: Definition) -> Stored:
+    async def _new(self, definition: Definition) -> StoredProjection:
         if len(await self.all()) >= PROJECTIONS_MAX:
             raise ValidationError(
                 f"a namespace has room for {PROJECTIONS_MAX} projections: delete some, or use"
                 " several namespaces"
             )
         now_ms = self.gateway.now_ms()
-        return Stored(definition, Progress(rows.new_life(), now_ms, now_ms), 0)
+        return StoredProjection(definition, Progress(rows.new_life(), now_ms, now_ms), 0)
 
-    async def _anew(self, stored: Stored) -> Change:
+    async def _anew(self, stored: StoredProjection) -> Change:
         info = await self.log.info()
         progress, writes = self._again(stored, START, info.last, info.record_count)
         assert progress.rebuild is not None
         rebuild = progress.rebuild._replace(former_life="")
         return progress._replace(rebuild=rebuild), (*writes, *_discarded(progress.rebuild))
 
-    def _again(self, stored: Stored, start: StreamId, end: StreamId, total: int) -> Change:
+    def _again(
+        self, stored: StoredProjection, start: StreamId, end: StreamId, total: int
+    ) -> Change:
         old, writes = stored.progress, []
         former = old.life, old.position
         if old.rebuild is not None and old.is_rebuilding:

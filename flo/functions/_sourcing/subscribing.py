@@ -37,7 +37,7 @@ _LASTING = b"lasting"
 Pick = Callable[[Sequence[StreamRecord]], Awaitable[Sequence[StreamRecord]]]
 
 
-class Choice:
+class TopicFilter:
     """The records whose topic is `prefix` and a rest that fits."""
 
     def __init__(self, text: str) -> None:
@@ -141,10 +141,10 @@ async def announce(gateway: Gateway, lasting: bool | None = None) -> None:
             raise outcome
 
 
-class Announcer:
+class RunTopicKeepalive:
     """Keeps the topics of runs going for one subscriber, if its pattern may fit them."""
 
-    def __init__(self, gateway: Gateway, choice: Choice, lasting: bool | None = None) -> None:
+    def __init__(self, gateway: Gateway, choice: TopicFilter, lasting: bool | None = None) -> None:
         self._announce = partial(announce, gateway, lasting) if choice.may_fit_runs else None
         self._task: asyncio.Task[None] | None = None
         self._due = 0.0

@@ -6,7 +6,7 @@ from types import TracebackType
 from flo._validation.checks import within
 from flo.exceptions import ValidationError
 from flo.functions._sourcing.log import Log, event_of, id_of
-from flo.functions._sourcing.subscribing import REPLAY_MAX, Announcer, Choice, start_of
+from flo.functions._sourcing.subscribing import REPLAY_MAX, RunTopicKeepalive, TopicFilter, start_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.event_types import Event
 from flo.wire.messages.stream import StreamId, StreamRecord
@@ -27,7 +27,7 @@ class Subscription:
     """
 
     def __init__(self, gateway: Gateway, pattern: str, replay: int, after: int | None) -> None:
-        self._choice = Choice(pattern)
+        self._choice = TopicFilter(pattern)
         self._replay = within("replay", replay, 0, REPLAY_MAX)
         if replay and after is not None:
             raise ValidationError("give either replay or after")
@@ -35,7 +35,7 @@ class Subscription:
             None if after is None else id_of(within("after", after, 0, 1 << 53))
         )
         self._gateway = gateway
-        self._announcer = Announcer(gateway, self._choice)
+        self._announcer = RunTopicKeepalive(gateway, self._choice)
         self._log: Log | None = None
         self._ready: deque[StreamRecord] = deque()
         self._is_closed = False

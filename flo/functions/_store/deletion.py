@@ -43,13 +43,13 @@ async def withdraw(gateway: Gateway, function: bytes) -> None:
                     await gateway.write(delete, partition)
 
 
-class Withdrawal:
+class FunctionCleanup:
     """`withdraw` for a node, which has no client: it sends the requests itself."""
 
     def __init__(
         self, namespace: bytes, function: bytes, partition_count: int, now_ms: Callable[[], int]
     ) -> None:
-        gateway = _Unconnected(namespace, partition_count, now_ms)
+        gateway = _OfflineGateway(namespace, partition_count, now_ms)
         self._work: Coroutine[Body, object, None] = withdraw(gateway, function)
 
     def next_request(self, answer: object = None) -> Body | Refusal | None:
@@ -79,7 +79,7 @@ def _no_caller() -> NoReturn:
     raise AssertionError("the node sends the requests")
 
 
-class _Unconnected(Gateway):
+class _OfflineGateway(Gateway):
     def __init__(self, namespace: bytes, partition_count: int, now_ms: Callable[[], int]) -> None:
         super().__init__(_no_caller, namespace)
         self._partition_count = partition_count

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from flo._validation.checks import within
 from flo.exceptions import ConflictError, ValidationError
 from flo.functions._store import system_keys as system
-from flo.functions._store.followers import Followed, entry_of, set_entry
+from flo.functions._store.followers import FollowerEntry, entry_of, set_entry
 from flo.functions._store.gateway import Gateway
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages.engine import SystemChange
@@ -63,7 +63,7 @@ async def set_endpoint(gateway: Gateway, function: bytes, endpoint: Endpoint | N
 
 async def _set(gateway: Gateway, function: bytes, value: bytes | None) -> None:
     slot, key = gateway.home(function), endpoint_key(function)
-    followed = Followed(gateway.namespace, function, is_endpoint=True)
+    followed = FollowerEntry(gateway.namespace, function, is_endpoint=True)
     # The entry is read first and written last, so that of two callers one begins again.
     entry = await entry_of(gateway, slot, followed)
     row = await system.get(gateway, slot, key)

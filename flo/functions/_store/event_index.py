@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from flo.functions._store.event_records import HEAD, Event, decode_event, headed
 from flo.functions._store.followers import id_after, id_at, position_of
 from flo.wire.limits import READ_LIMIT_MAX
-from flo.wire.messages.engine_terms import EVENTS, Listen, value_at
+from flo.wire.messages.engine_terms import EVENTS, EventWait, value_at
 from flo.wire.messages.stream import Records, StreamId, StreamRead, StreamRecord
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class EventIndex:
         """The one that was used last comes last."""
 
     async def first(
-        self, name: str, listen: Listen, end: bytes, is_taken: Callable[[str], bool]
+        self, name: str, listen: EventWait, end: bytes, is_taken: Callable[[str], bool]
     ) -> Event | None:
         """The oldest matching event up to `end` that is not taken, and still in the log."""
         if end <= listen.after:
@@ -83,7 +83,7 @@ class EventIndex:
         return span
 
     async def _hits(
-        self, span: _Span, name: str, listen: Listen, end: bytes
+        self, span: _Span, name: str, listen: EventWait, end: bytes
     ) -> AsyncGenerator[_Hit, None]:
         """All that may match, oldest first. What it reads goes into the span, as far as it fits."""
         after, path, value = listen
@@ -129,7 +129,7 @@ class EventIndex:
             ]
             yield [(position_of(at), it[0].id, hash(it[1])) for at, it in found if it], after
 
-    async def _event_at(self, position: bytes, name: str, listen: Listen) -> Event | None:
+    async def _event_at(self, position: bytes, name: str, listen: EventWait) -> Event | None:
         """None if it was trimmed, or only the hash of its value is equal."""
         records = await self._read(id_at(position), id_at(position))
         found = _valued(records[0].payload, name, listen.path) if records else None

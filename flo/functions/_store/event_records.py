@@ -10,7 +10,7 @@ from flo.exceptions import ValidationError, ValueTooLargeError
 from flo.functions._store.arguments import name_of
 from flo.functions._store.values import codec_of
 from flo.wire.limits import U32_MAX
-from flo.wire.messages.engine_terms import Listen, match_value
+from flo.wire.messages.engine_terms import EventWait, match_value
 from flo.wire.messages.run_ids import format_id, new_id, parse_id
 from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX
 
@@ -143,10 +143,10 @@ def headed_input(head: Mapping[str, object], data: object) -> bytes:
     return _write(headed(head, data)).encode()
 
 
-def listen_of(match: Mapping[str, object] | None) -> Listen:
+def listen_of(match: Mapping[str, object] | None) -> EventWait:
     """What a wait matches, still without its position."""
     if match is None:
-        return Listen(b"")
+        return EventWait(b"")
     fields: object = match
     if not isinstance(fields, Mapping) or len(match) != 1:
         raise ValidationError(
@@ -159,7 +159,7 @@ def listen_of(match: Mapping[str, object] | None) -> Listen:
             f"match of {given!r:.80}: give a number, a bool, or text of at most {MATCH_BYTES_MAX}"
             " bytes as JSON"
         )
-    return Listen(b"", path_of("match", path), value)
+    return EventWait(b"", path_of("match", path), value)
 
 
 def fits(pattern: str, name: str) -> bool:

@@ -14,7 +14,7 @@ from flo.functions._store import system_keys as system
 from flo.functions._store.event_index import EventIndex
 from flo.functions._store.event_records import Event, Start, encode_event, fits
 from flo.functions._store.followers import (
-    Followed,
+    FollowerEntry,
     end_of,
     entry_of,
     id_after,
@@ -151,7 +151,7 @@ class EventLog:
             cursor = SystemChange(CURSOR, await self.end() + b":" + WHOLE)
             with suppress(ConflictError):
                 await system.commit(gateway, slot, {CURSOR: 0}, (cursor,))
-        followed = Followed(gateway.namespace)
+        followed = FollowerEntry(gateway.namespace)
         if await entry_of(gateway, slot, followed) is None:
             with suppress(ConflictError):
                 await set_entry(gateway, slot, followed, b"", 0)

@@ -3,7 +3,7 @@
 An entry of the registry says that the partition follows the events of a namespace or the stream
 trigger of a function, or that it serves the endpoint of a function. The entries of all namespaces
 are system keys of `ENGINE`, without a home. A key of one namespace may read and write that
-namespace's entries (`cluster/gate/needs.py`).
+namespace's entries (`cluster/gate/permissions.py`).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from flo.wire.limits import U64_MAX
 from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead, SystemRow, SystemRows
 from flo.wire.messages.engine_terms import ENDPOINT_END, ENGINE, REGISTRY
-from flo.wire.messages.run import Expected
+from flo.wire.messages.run import ExpectedVersion
 from flo.wire.messages.stream import StreamId, StreamInfo, StreamInfoResult
 from flo.wire.routing import slot_of, stream_home
 
@@ -45,7 +45,7 @@ async def end_of(gateway: Gateway, namespace: bytes, stream: bytes) -> bytes:
     return position_of(info.last)
 
 
-class Followed(NamedTuple):
+class FollowerEntry(NamedTuple):
     """An entry of the registry. Without a function it stands for the namespace's events."""
 
     namespace: bytes
@@ -59,26 +59,26 @@ class Followed(NamedTuple):
         return key + ENDPOINT_END if self.is_endpoint else key
 
 
-def followed_by(key: bytes) -> Followed | None:
+def followed_by(key: bytes) -> FollowerEntry | None:
     """None for a key that is no entry."""
     try:
         names = key.removeprefix(REGISTRY).removesuffix(ENDPOINT_END).decode().split(".")
         namespace, function = map(bytes.fromhex, names)
-        return Followed(namespace, function, key.endswith(ENDPOINT_END))
+        return FollowerEntry(namespace, function, key.endswith(ENDPOINT_END))
     except ValueError:
         return None
 
 
-async def entry_of(gateway: Gateway, slot: int, followed: Followed) -> SystemRow | None:
+async def entry_of(gateway: Gateway, slot: int, followed: FollowerEntry) -> SystemRow | None:
     page: SystemRows = await gateway.ask(SystemRead(ENGINE, slot, followed.key), slot)
     return page.rows[0] if page.rows and page.rows[0].key == followed.key else None
 
 
 async def set_entry(
-    gateway: Gateway, slot: int, followed: Followed, value: bytes | None, version: int
+    gateway: Gateway, slot: int, followed: FollowerEntry, value: bytes | None, version: int
 ) -> None:
     """Starts the follower anew, or ends it with None. Raises ConflictError."""
     writes = (SystemChange(followed.key, value), SystemChange(REGISTRY, b""))
     await gateway.write(
-        SystemCommit(ENGINE, slot, (Expected(followed.key, version),), writes), slot
+        SystemCommit(ENGINE, slot, (ExpectedVersion(followed.key, version),), writes), slot
     )

@@ -62,14 +62,14 @@ class Holder(Protocol):
 
 
 @dataclass(slots=True)
-class _Held:
+class _HeldLease:
     holder: Holder
     working: asyncio.Task[None]
     every_s: float
     due_at: float
 
 
-class LeaseKeeper:
+class RunLeaseRenewer:
     """Renews a worker's leases in one partition while `run` runs, and cancels the work whose lease
     is lost. A short task costs no request, and without leases there is no timer."""
 
@@ -88,7 +88,7 @@ class LeaseKeeper:
         self._logger = logger
         self._loss_level = loss_level
         self._loop = asyncio.get_running_loop()
-        self._held: dict[Lease, _Held] = {}
+        self._held: dict[Lease, _HeldLease] = {}
         self._is_due = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
@@ -96,7 +96,7 @@ class LeaseKeeper:
     def hold(self, task: Task, holder: Holder, working: asyncio.Task[None]) -> None:
         # A lease of 0 never ends.
         every_s = min((task.lease_ms or inf) / 1000 / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX)
-        held = _Held(holder, working, every_s, self._loop.time() + every_s)
+        held = _HeldLease(holder, working, every_s, self._loop.time() + every_s)
         self._held[lease_of(task)] = held
         self._wake_by(held.due_at)
 
@@ -136,7 +136,7 @@ class LeaseKeeper:
                 text = "%s is interrupted: it has ended, or lost its lease"
                 self._logger.log(self._loss_level, text, holder)
 
-    def _due(self) -> dict[Lease, _Held]:
+    def _due(self) -> dict[Lease, _HeldLease]:
         """Also those that are half due, so that tasks which began apart share a request."""
         now = self._loop.time()
         return {
@@ -145,7 +145,7 @@ class LeaseKeeper:
             if held.due_at - now <= held.every_s / 2
         }
 
-    def _put_off(self, due: dict[Lease, _Held], since: float) -> None:
+    def _put_off(self, due: dict[Lease, _HeldLease], since: float) -> None:
         for held in due.values():
             held.due_at = since + held.every_s
 

@@ -3,7 +3,7 @@
 import json
 
 from flo.exceptions import ValidationError
-from flo.functions._store.step_marks import Marks
+from flo.functions._store.step_fingerprints import StepFingerprints
 from flo.functions._store.values import cut
 from flo.functions.job_types import Progress
 from flo.wire.messages.run_memos import split_memo
@@ -25,7 +25,7 @@ def encode_progress(done: object, total: object, message: object) -> bytes:
 
 
 def progress_in(memo: bytes) -> Progress | None:
-    data = Marks(split_memo(memo)[0]).progress
+    data = StepFingerprints(split_memo(memo)[0]).progress
     try:
         return Progress(*json.loads(data)) if data else None
     except (ValueError, TypeError):  # Any client may write a memo.

@@ -16,7 +16,7 @@ SIGNED_WITHIN_S = 300
 NOTICE_BYTES_MAX = 16 << 10
 
 
-class Notice(NamedTuple):
+class TaskNotification(NamedTuple):
     """The body of a call: it names a task, and adds what a read of the run does not show."""
 
     namespace: str
@@ -30,14 +30,14 @@ class Notice(NamedTuple):
         return json.dumps(self._asdict()).encode()
 
 
-def notice_of(body: bytes) -> Notice | None:
+def notice_of(body: bytes) -> TaskNotification | None:
     """None if the body is no notice. Later versions may add fields."""
     try:
         fields = json.loads(body)
-        notice = Notice(*[fields[name] for name in Notice._fields])
+        notice = TaskNotification(*[fields[name] for name in TaskNotification._fields])
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
-    for value, kind in zip(notice, Notice.__annotations__.values(), strict=True):
+    for value, kind in zip(notice, TaskNotification.__annotations__.values(), strict=True):
         if type(value) is not kind or (isinstance(value, int) and not 0 <= value <= U64_MAX):
             return None
     # Task 0 would stand for whichever task the run has.

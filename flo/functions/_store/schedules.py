@@ -70,7 +70,7 @@ class Schedule(NamedTuple):
         return self._replace(overlap=overlap, coalesce=coalesce, max_concurrent=int(not overlap))
 
 
-class Stored(NamedTuple):
+class StoredSchedule(NamedTuple):
     """The value of a schedule's key."""
 
     schedule: Schedule
@@ -87,10 +87,10 @@ class Stored(NamedTuple):
     def paused(self) -> bool:
         return self.held or (self.schedule.paused and not self.resumed)
 
-    def resume(self, now_ms: int) -> "Stored":
+    def resume(self, now_ms: int) -> "StoredSchedule":
         if not self.paused:
             return self
-        return Stored(self.schedule, now_ms, resumed=self.schedule.paused)
+        return StoredSchedule(self.schedule, now_ms, resumed=self.schedule.paused)
 
     def encode(self) -> bytes:
         fields = self.schedule._asdict()
@@ -101,7 +101,7 @@ class Stored(NamedTuple):
         return json.dumps(head, default=lambda _: None).encode() + b"\n" + self.schedule.input
 
     @classmethod
-    def decode(cls, value: bytes) -> "Stored":
+    def decode(cls, value: bytes) -> "StoredSchedule":
         head, _, data = value.partition(b"\n")
         fields = json.loads(head)
         given = Schedule._field_defaults | fields["schedule"]
@@ -113,7 +113,7 @@ class Memo(NamedTuple):
     """What the run of a schedule keeps from task to task."""
 
     since_ms: int = 0
-    """That of the `Stored` which it has last seen."""
+    """That of the `StoredSchedule` which it has last seen."""
     floor_ms: int = 0
     """`since_ms`, or the engine's time if that was earlier: the writer's clock may be wrong."""
     last_ms: int = 0
@@ -216,7 +216,7 @@ def check_name(function: bytes) -> None:
         )
 
 
-class Place:
+class ScheduleLocation:
     """Where the schedule of a function is kept."""
 
     def __init__(self, gateway: "Gateway", function: bytes) -> None:
@@ -226,12 +226,12 @@ class Place:
         self._slot = gateway.home(self._name)
         self.run = derived_id(self._slot, gateway.namespace, self._name, b"")
 
-    async def read(self) -> tuple[Stored | None, int]:
+    async def read(self) -> tuple[StoredSchedule | None, int]:
         """The schedule, and the version of its key."""
         if len(self._name) > NAME_BYTES_MAX:
             return None, 0
         row = await _system.get(self._gateway, self._slot, self._key)
-        return (None, 0) if row is None else (Stored.decode(row.value), row.version)
+        return (None, 0) if row is None else (StoredSchedule.decode(row.value), row.version)
 
     async def living_run(self) -> RunDetails | None:
         """None if the run was cancelled or paused from outside, which stops the schedule."""
@@ -245,7 +245,9 @@ class Place:
             run if summary and summary.state < RunState.COMPLETED and not summary.paused else None
         )
 
-    async def change(self, decide: Callable[[Stored | None], Stored | None]) -> bool:
+    async def change(
+        self, decide: Callable[[StoredSchedule | None], StoredSchedule | None]
+    ) -> bool:
         """Replaces the schedule by what `decide` makes of it, and starts a stopped one again.
         Returns false if there was nothing to do."""
         while True:
@@ -292,10 +294,10 @@ def restart(namespace: bytes, run: bytes, reason: bytes) -> tuple[Post, ...]:
     )
 
 
-def changed(old: Stored | None, schedule: Schedule, now_ms: int) -> Stored:
+def changed(old: StoredSchedule | None, schedule: Schedule, now_ms: int) -> StoredSchedule:
     """What is stored when the code or definition of a function asks for `schedule`."""
     if old is None:
-        return Stored(schedule, now_ms)
+        return StoredSchedule(schedule, now_ms)
     before = old.schedule
     new = old._replace(schedule=schedule, resumed=old.resumed and schedule.paused)
     if old.paused != new.paused or (old.paused and before != schedule):
@@ -309,8 +311,10 @@ def changed(old: Stored | None, schedule: Schedule, now_ms: int) -> Stored:
 async def set_schedule(gateway: "Gateway", function: bytes, schedule: Schedule | None) -> None:
     """Sets or removes the schedule of a function. An operator's pause stays."""
     if schedule is None:
-        await Place(gateway, function).change(lambda _: None)
+        await ScheduleLocation(gateway, function).change(lambda _: None)
         return
     check_name(function)
     check_schedule(schedule)
-    await Place(gateway, function).change(lambda old: changed(old, schedule, gateway.now_ms()))
+    await ScheduleLocation(gateway, function).change(
+        lambda old: changed(old, schedule, gateway.now_ms())
+    )

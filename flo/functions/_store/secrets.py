@@ -39,13 +39,13 @@ _PREFIX = system_key(SECRETS, b"secret/")
 _HEAD = ("revision", "description", "created_ms", "updated_ms")
 
 
-class _Stored(NamedTuple):
+class _StoredSecret(NamedTuple):
     info: SecretInfo
     sealed: bytes
     version: int = 0
 
     @classmethod
-    def of(cls, row: SystemRow) -> "_Stored":
+    def of(cls, row: SystemRow) -> "_StoredSecret":
         head, _, sealed = row.value.partition(b"\n")
         fields = json.loads(head)
         info = SecretInfo(row.key[len(_PREFIX) :].decode(), *[fields[each] for each in _HEAD])
@@ -88,7 +88,7 @@ async def reveal(gateway: "Gateway", names: Sequence[str]) -> dict[str, str]:
 
 async def listing(gateway: "Gateway") -> list[SecretInfo]:
     rows = await _system.scan(gateway, gateway.home(SECRETS), _PREFIX)
-    return [_Stored.of(row).info for row in rows]
+    return [_StoredSecret.of(row).info for row in rows]
 
 
 async def info_of(gateway: "Gateway", name: str) -> SecretInfo:
@@ -107,7 +107,7 @@ async def put(
         old = await (_needed if must_exist else _read)(gateway, name)
         now_ms = gateway.now_ms()
         before = SecretInfo(name, 0, "", now_ms, now_ms) if old is None else old.info
-        new = _Stored(_next(before, name, text, now_ms), sealed)
+        new = _StoredSecret(_next(before, name, text, now_ms), sealed)
         if await _commit(gateway, old, new):
             return new.info
 
@@ -125,7 +125,7 @@ async def amend(gateway: "Gateway", name: str, new_name: object, description: ob
             sealed = await _seal(gateway, to, await _open(gateway, old))
         elif text in (None, old.info.description):
             return old.info
-        new = _Stored(_next(old.info, to, text, gateway.now_ms()), sealed)
+        new = _StoredSecret(_next(old.info, to, text, gateway.now_ms()), sealed)
         if await _commit(gateway, old, new):
             return new.info
 
@@ -177,7 +177,7 @@ async def _seal(gateway: "Gateway", name: str, value: bytes) -> bytes:
     return cast(SecretBytes, await gateway.ask(body, gateway.home(SECRETS))).data
 
 
-async def _open(gateway: "Gateway", stored: _Stored) -> bytes:
+async def _open(gateway: "Gateway", stored: _StoredSecret) -> bytes:
     body = SecretOpen(gateway.namespace, stored.info.name.encode(), stored.sealed)
     return cast(SecretBytes, await gateway.ask(body, gateway.home(SECRETS))).data
 
@@ -186,19 +186,19 @@ def _key(name: str) -> bytes:
     return _PREFIX + name.encode()
 
 
-async def _read(gateway: "Gateway", name: str) -> _Stored | None:
+async def _read(gateway: "Gateway", name: str) -> _StoredSecret | None:
     row = await _system.get(gateway, gateway.home(SECRETS), _key(name))
-    return None if row is None else _Stored.of(row)
+    return None if row is None else _StoredSecret.of(row)
 
 
-async def _needed(gateway: "Gateway", name: str) -> _Stored:
+async def _needed(gateway: "Gateway", name: str) -> _StoredSecret:
     stored = await _read(gateway, check_name(name))
     if stored is None:
         raise no_secret(gateway, name)
     return stored
 
 
-async def _commit(gateway: "Gateway", old: _Stored | None, new: _Stored | None) -> bool:
+async def _commit(gateway: "Gateway", old: _StoredSecret | None, new: _StoredSecret | None) -> bool:
     """Replaces `old` by `new`, which may have another name, and announces it. False if one of the
     two names has changed since it was read."""
     expected: dict[bytes, int] = {}

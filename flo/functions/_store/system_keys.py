@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead, SystemRow, SystemRows
 from flo.wire.messages.kv import TxnCommitted
-from flo.wire.messages.run import Expected, Post
+from flo.wire.messages.run import ExpectedVersion, Post
 from flo.wire.run_terms import ITEMS_MAX
 
 if TYPE_CHECKING:
@@ -42,6 +42,6 @@ async def commit(
 ) -> int:
     """Returns the new version of the keys. Raises ConflictError if one has another version than
     expected; 0 expects that it is absent."""
-    versions = tuple([Expected(*each) for each in expected.items()])
+    versions = tuple([ExpectedVersion(*each) for each in expected.items()])
     body = SystemCommit(gateway.namespace, slot, versions, writes, posts)
     return cast(TxnCommitted, await gateway.write(body, slot)).commit_index

@@ -11,7 +11,7 @@ from flo._validation.checks import within
 from flo._validation.names import decode_key, encode_key
 from flo.exceptions import ConflictError, ValidationError
 from flo.functions._store import system_keys as system
-from flo.functions._store.followers import Followed, end_of, entry_of, set_entry
+from flo.functions._store.followers import FollowerEntry, end_of, entry_of, set_entry
 from flo.functions._store.gateway import Gateway
 from flo.wire.limits import NAMESPACE_BYTES_MAX, TTL_MS_MAX
 from flo.wire.messages.engine import SystemChange
@@ -74,7 +74,9 @@ async def may_follow(gateway: Gateway, function: bytes, trigger: StreamTrigger) 
     only if the registry names it too, for which the writer needs the right to read there."""
     if trigger.namespace == gateway.namespace:
         return True
-    entry = await entry_of(gateway, gateway.home(function), Followed(gateway.namespace, function))
+    entry = await entry_of(
+        gateway, gateway.home(function), FollowerEntry(gateway.namespace, function)
+    )
     return entry is not None and decode_trigger(entry.value)[:2] == trigger[:2]
 
 
@@ -90,7 +92,7 @@ def _check(trigger: StreamTrigger) -> None:
 
 async def _set(gateway: Gateway, function: bytes, trigger: StreamTrigger | None) -> None:
     slot, key = gateway.home(function), trigger_key(function)
-    followed = Followed(gateway.namespace, function)
+    followed = FollowerEntry(gateway.namespace, function)
     # The entry is read first and written last, so that of two callers one begins again.
     entry = await entry_of(gateway, slot, followed)
     row = await system.get(gateway, slot, key)

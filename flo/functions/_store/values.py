@@ -83,7 +83,7 @@ class Codec(Generic[_T]):
             raise _invalid(what, mismatch)
 
 
-class _Bytes(Codec[bytes]):
+class _BytesCodec(Codec[bytes]):
     """Bytes stay as they are."""
 
     def encode(self, value: object, what: str) -> bytes:
@@ -95,7 +95,7 @@ class _Bytes(Codec[bytes]):
         return data
 
 
-class _Unknown(Codec[object]):
+class _UntypedCodec(Codec[object]):
     """For a function that is known by name only. It may be an action, whose data is no JSON."""
 
     def encode(self, value: object, what: str) -> bytes:
@@ -117,12 +117,12 @@ class _Unknown(Codec[object]):
             )
 
 
-UNKNOWN: Codec[Any] = _Unknown(Any)
+UNKNOWN: Codec[Any] = _UntypedCodec(Any)
 
 
 @lru_cache(maxsize=1024)
 def _compiled(annotation: object, is_own: bool) -> Codec[Any]:
-    return _Bytes(bytes) if annotation is bytes else Codec(annotation, is_own=is_own)
+    return _BytesCodec(bytes) if annotation is bytes else Codec(annotation, is_own=is_own)
 
 
 def codec_of(annotation: object, *, is_own: bool = False) -> Codec[Any]:

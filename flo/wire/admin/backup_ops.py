@@ -15,7 +15,7 @@ _U16, _U63 = Int(0, 2**16 - 1), Int(0, 2**63 - 1)
 _ENTRY = Int(1, 2**63 - 1)
 _READ, _WRITE = Traits("read", "none", True), Traits("write", "none", True)
 
-CUT_DIGEST: Final = Record(backup.CutDigest, _U16, _U16, _ENTRY)
+CUT_DIGEST: Final = Record(backup.RestorePointDigest, _U16, _U16, _ENTRY)
 SNAPSHOT_TAKE: Final = Record(backup.SnapshotTake, _U16, _U16, _U63)
 SNAPSHOT_READ: Final = Record(
     backup.SnapshotRead, _U16, _U16, Blob(backup.DIGEST_BYTES, backup.DIGEST_BYTES), _U63
@@ -25,13 +25,13 @@ _NOTE = Record(backup.BackupNote, Int(0, 2**47), Int(0, backup.EVERY_MS_MAX))
 _SOURCES = Answer(
     backup.Sources,
     partitions=Many(Answer(backup.Holders), U32_MAX),
-    nodes=Many(Answer(backup.Reachable), U32_MAX),
+    nodes=Many(Answer(backup.NodeAddress), U32_MAX),
 )
-_MADE = Answer(backup.CutMade, marks=Many(Answer(backup.Mark), U32_MAX))
+_MADE = Answer(backup.RestorePointCreated, marks=Many(Answer(backup.RestorePointEntry), U32_MAX))
 
 ROWS: Final[tuple[Op, ...]] = (
     node_row(0xF0A0, "backup.plan", NODE, Record(backup.BackupPlan), _SOURCES),
-    node_row(0xF0A1, "backup.cut", _WRITE, Record(backup.CutMake, Bool()), _MADE),
+    node_row(0xF0A1, "backup.cut", _WRITE, Record(backup.RestorePointCreate, Bool()), _MADE),
     node_row(0xF0A2, "backup.digest", _READ, CUT_DIGEST, Answer(backup.StateDigest)),
     node_row(0xF0A3, "backup.take", _READ, SNAPSHOT_TAKE, Answer(backup.NewestSnapshot)),
     node_row(0xF0A4, "backup.snapshot", _READ, SNAPSHOT_READ, Answer(backup.SnapshotPiece)),

@@ -19,7 +19,7 @@ _u16 = Struct("<H").unpack_from
 _u32 = Struct("<I").unpack_from
 
 
-class Oversized:
+class OversizedRequest:
     """One such request. Only its names and options are kept for a moment: the options show whether
     our own client sent it, which reads another form of refusal."""
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _REQUEST_BYTES_MAX: Final = 4096
 
 
-class Packed:
+class MsgpackCodec:
     """Encodes and decodes one operation that has no namespace, and a short request."""
 
     def __init__(self, request: Record, answer: Answer) -> None:
@@ -45,4 +45,4 @@ class Packed:
 
 
 def node_row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
-    return Packed(request, answer).row(code, name, traits)
+    return MsgpackCodec(request, answer).row(code, name, traits)

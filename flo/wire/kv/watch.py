@@ -30,11 +30,11 @@ from flo.wire.messages.kv_watch import (
     KvChange,
     KvChanges,
     KvDeletePrefix,
-    KvPlace,
     KvPrefixDeleted,
     KvTtl,
     KvTtlLeft,
     KvWatch,
+    KvWatchCursor,
 )
 
 
@@ -122,13 +122,13 @@ def _decode_changes(data: bytes, _request: KvWatch) -> KvChanges:
     return KvChanges(lost, more, place, tuple(changes))
 
 
-def _encode_place(place: KvPlace) -> bytes:
+def _encode_place(place: KvWatchCursor) -> bytes:
     gone, written, since, listed = place
     return u64(gone) + u64(written) + u64(since) + optional_b16(listed)
 
 
-def _read_place(reader: Reader) -> KvPlace:
-    return KvPlace(reader.u64(), reader.u64(), reader.u64(), reader.optional_b16())
+def _read_place(reader: Reader) -> KvWatchCursor:
+    return KvWatchCursor(reader.u64(), reader.u64(), reader.u64(), reader.optional_b16())
 
 
 TTL: Codec[KvTtl, KvTtlLeft] = Codec(_decode_ttl, _encode_ttl, _encode_left, _decode_left)

@@ -26,7 +26,7 @@ class Holders(NamedTuple):
     nodes: tuple[int, ...]
 
 
-class Reachable(NamedTuple):
+class NodeAddress(NamedTuple):
     node: int
     address: bytes
     """For clients; empty if the node tells none."""
@@ -36,7 +36,7 @@ class Sources(NamedTuple):
     cluster_id: bytes
     partition_count: int
     partitions: tuple[Holders, ...]
-    nodes: tuple[Reachable, ...]
+    nodes: tuple[NodeAddress, ...]
     """The asked node, and those that it is connected to."""
     at_ms: int
     every_ms: int
@@ -46,14 +46,14 @@ class Sources(NamedTuple):
     tell clusters apart that have the same id, as they were founded with the same settings."""
 
 
-class CutMake(NamedTuple):
+class RestorePointCreate(NamedTuple):
     """Makes one try. Refused with SHARD_BUSY or LEADER_UNKNOWN if the cut is not valid."""
 
     with_digests: bool = False
-    """Each leader computes the digest of its state at the cut, for `CutDigest`."""
+    """Each leader computes the digest of its state at the cut, for `RestorePointDigest`."""
 
 
-class Mark(NamedTuple):
+class RestorePointEntry(NamedTuple):
     """The last entry of a partition that belongs to a cut. It is committed."""
 
     partition: int
@@ -64,11 +64,11 @@ class Mark(NamedTuple):
     stamp_ms: int
 
 
-class CutMade(NamedTuple):
-    marks: tuple[Mark, ...]
+class RestorePointCreated(NamedTuple):
+    marks: tuple[RestorePointEntry, ...]
 
 
-class CutDigest(NamedTuple):
+class RestorePointDigest(NamedTuple):
     """Refused with NOT_FOUND if the node has given the digest up."""
 
     node: int
@@ -135,8 +135,8 @@ class BackupNote(NamedTuple):
     """When the next one is expected; 0 for never."""
 
 
-AtNode: TypeAlias = CutDigest | SnapshotTake | SnapshotRead | LogRead
-BackupBody: TypeAlias = BackupPlan | CutMake | BackupNote | AtNode
+AtNode: TypeAlias = RestorePointDigest | SnapshotTake | SnapshotRead | LogRead
+BackupBody: TypeAlias = BackupPlan | RestorePointCreate | BackupNote | AtNode
 BackupResult: TypeAlias = (
-    Sources | CutMade | StateDigest | NewestSnapshot | SnapshotPiece | LogPiece
+    Sources | RestorePointCreated | StateDigest | NewestSnapshot | SnapshotPiece | LogPiece
 )

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from flo.wire.messages.run import Expected, Note, Post, Task  # noqa: TC001  (mypyc needs them)
+from flo.wire.messages.run import ExpectedVersion, Note, Post, Task  # noqa: TC001  (mypyc needs them)
 from flo.wire.messages.run_rules import Rules, Settings
 
 
@@ -106,11 +106,11 @@ class Listeners(NamedTuple):
     more: bool
 
 
-class RunHear(NamedTuple):
+class RunDeliverEvent(NamedTuple):
     """Ends a listener's wait with `data`; or cancels its run, with `data` as the reason.
 
     It does nothing if the listener has gone, or began at `position` or later. Answered by
-    `Ordered`. It can be posted.
+    `RunOrderResult`. It can be posted.
     """
 
     namespace: bytes
@@ -164,11 +164,11 @@ class SystemCommit(NamedTuple):
 
     namespace: bytes
     slot: int
-    expected: tuple[Expected, ...] = ()
+    expected: tuple[ExpectedVersion, ...] = ()
     writes: tuple[SystemChange, ...] = ()
     posts: tuple[Post, ...] = ()
 
 
-_Writes: TypeAlias = FunctionRule | EngineTake | RunHear | SystemCommit
+_Writes: TypeAlias = FunctionRule | EngineTake | RunDeliverEvent | SystemCommit
 EngineBody: TypeAlias = _Writes | RunNotes | EventPaths | EventListeners | SystemRead
 EngineResult: TypeAlias = EngineTasks | NotePage | Paths | Listeners | SystemRows

@@ -86,7 +86,7 @@ def name_key(value: bytes) -> bytes:
     return system_key(value, b"run")
 
 
-class Listen(NamedTuple):
+class EventWait(NamedTuple):
     """What a wait for an event matches: a record behind the position `after` that has `value` at
     `path`. The empty path has no value, and matches all."""
 
@@ -95,15 +95,15 @@ class Listen(NamedTuple):
     value: bytes = b""
 
 
-def encode_listen(listen: Listen) -> bytes:
+def encode_listen(listen: EventWait) -> bytes:
     return b"\n".join(listen)
 
 
-def decode_listen(data: bytes) -> Listen:
+def decode_listen(data: bytes) -> EventWait:
     """Takes any bytes."""
     after, _, rest = data.partition(b"\n")
     path, _, value = rest.partition(b"\n")
-    return Listen(after[:POSITION_BYTES_MAX], path, value)
+    return EventWait(after[:POSITION_BYTES_MAX], path, value)
 
 
 def match_value(value: object) -> bytes | None:

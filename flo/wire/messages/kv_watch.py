@@ -38,11 +38,11 @@ class KvPrefixDeleted(NamedTuple):
     last: bytes | None
 
 
-class KvPlace(NamedTuple):
+class KvWatchCursor(NamedTuple):
     """What a watching client knows of a partition; `cluster/primitives/kv/watch.py` explains it.
 
-    `KvPlace(0, 0, 0, b"")` begins with all present keys, and `KvPlace(v, v, 0, None)` with the
-    first change after version `v`.
+    `KvWatchCursor(0, 0, 0, b"")` begins with all present keys, and `KvWatchCursor(v, v, 0, None)`
+    with the first change after version `v`.
     """
 
     gone: int
@@ -62,7 +62,7 @@ class KvWatch(NamedTuple):
     namespace: bytes
     prefix: bytes
     exact: bool
-    place: KvPlace | None
+    place: KvWatchCursor | None
     wait_ms: int = 0
 
 
@@ -84,5 +84,5 @@ class KvChanges(NamedTuple):
 
     lost: bool
     more: bool
-    place: KvPlace
+    place: KvWatchCursor
     changes: tuple[KvChange, ...]

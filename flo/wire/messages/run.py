@@ -15,8 +15,8 @@ from flo.wire.run_terms import DEFAULT_PRIORITY
 
 Post: TypeAlias = tuple[object, ...]
 """A request that is carried out exactly once, without an answer: `KvPut`, `KvDelete` and `KvIncr`
-without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend`, `RunOrder`, `RunHear` or
-`FunctionRule`."""
+without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend`, `RunOrder`,
+`RunDeliverEvent` or `FunctionRule`."""
 
 Headers: TypeAlias = tuple[tuple[bytes, bytes], ...]
 """Names and values, as UTF-8 text, that go from the starter of a run to its workers."""
@@ -99,7 +99,7 @@ class RunStarted(NamedTuple):
     existed: bool
 
 
-class Served(NamedTuple):
+class ServedFunction(NamedTuple):
     """A function that a worker has. With version None it takes runs of any version."""
 
     function: bytes
@@ -111,7 +111,7 @@ class RunTake(NamedTuple):
 
     namespace: bytes
     slot: int
-    functions: tuple[Served, ...]
+    functions: tuple[ServedFunction, ...]
     worker: bytes
     limit: int = 1
     labels: tuple[bytes, ...] = ()
@@ -226,7 +226,7 @@ class RunReport(NamedTuple):
     posts: tuple[Post, ...] = ()
 
 
-class Reported(NamedTuple):
+class RunReportResult(NamedTuple):
     """The run's state after a report. Unless it is `HELD` the task is over, as after a pause.
 
     A checkpoint of a run that was stopped during the task (`run_sagas`) gets the state in which the
@@ -254,14 +254,14 @@ class RunTouch(NamedTuple):
     release: bool = False
 
 
-class Touched(NamedTuple):
+class RunTouchResult(NamedTuple):
     reasons: tuple[int, ...]
     """For each lease 0, STALE_REPORT or NOT_FOUND."""
 
 
 class RunSend(NamedTuple):
-    """Ends the first open wait for `name`, or is kept for the next one. Answered by `Reported`;
-    refused with CONDITION_FAILED if the run has ended."""
+    """Ends the first open wait for `name`, or is kept for the next one. Answered by
+    `RunReportResult`; refused with CONDITION_FAILED if the run has ended."""
 
     namespace: bytes
     run: bytes
@@ -280,7 +280,7 @@ class RunOrder(NamedTuple):
     """The output of a patch, or the reason to cancel."""
 
 
-class Ordered(NamedTuple):
+class RunOrderResult(NamedTuple):
     changed: bool
     """False if there was nothing to do, as when an ended run is cancelled."""
     state: int
@@ -394,7 +394,7 @@ class RunPage(NamedTuple):
     """The request has set a field from `labels` on, and the node has applied them all."""
 
 
-class Expected(NamedTuple):
+class ExpectedVersion(NamedTuple):
     """The version that a key must have; 0 if it must not exist."""
 
     key: bytes
@@ -406,7 +406,7 @@ class Commit(NamedTuple):
 
     namespace: bytes
     slot: int
-    expected: tuple[Expected, ...] = ()
+    expected: tuple[ExpectedVersion, ...] = ()
     changes: tuple[Post, ...] = ()
     """`KvPut`, `KvDelete`, `KvIncr` and `KvExpire`, with their conditions."""
     posts: tuple[Post, ...] = ()
@@ -425,5 +425,13 @@ _OfCallers: TypeAlias = RunStart | RunSend | RunOrder | Commit | TxnCommitPosts
 _Reads: TypeAlias = FunctionList | RunGet | RunAwait | RunList
 RunBody: TypeAlias = _OfWorkers | _OfCallers | _Reads
 RunResult: TypeAlias = (
-    Functions | RunStarted | Tasks | Reported | Touched | Ordered | RunDetails | RunEnd | RunPage
+    Functions
+    | RunStarted
+    | Tasks
+    | RunReportResult
+    | RunTouchResult
+    | RunOrderResult
+    | RunDetails
+    | RunEnd
+    | RunPage
 )

@@ -54,7 +54,7 @@ class Version(NamedTuple):
     created_ms: int
 
 
-class Standing(NamedTuple):
+class WorkflowMemo(NamedTuple):
     """The memo of a run, as msgpack. A run has none before its first task."""
 
     format: int

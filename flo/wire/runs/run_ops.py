@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from flo.wire.codec.op import NODE, TXN_END, Op, Traits
-from flo.wire.codec.packed import Packed
+from flo.wire.codec.packed import MsgpackCodec
 from flo.wire.codec.payload import Payload, join_payload, split_payload
 from flo.wire.codec.tlv import NO_OPTIONS
 from flo.wire.errors import LocalProtocolError, refused
@@ -61,7 +61,7 @@ SECRET_SEAL: Final = 0xF080
 SECRET_OPEN: Final = 0xF081
 
 
-class _InNamespace(Packed):
+class _InNamespace(MsgpackCodec):
     """Encodes and decodes one operation whose first field is its namespace."""
 
     def __init__(self, request: Record, answer: Answer) -> None:

@@ -73,7 +73,7 @@ TAKE: Final = Record(
     run.RunTake,
     _NAMESPACE,
     _SLOT,
-    Many(Record(run.Served, _NAME, Maybe(_U32)), terms.TAKE_MAX, least=1),
+    Many(Record(run.ServedFunction, _NAME, Maybe(_U32)), terms.TAKE_MAX, least=1),
     _NAME,
     Int(1, terms.TAKE_MAX),
     Many(_NAME, terms.WORKER_LABELS_MAX),
@@ -109,7 +109,7 @@ LIST: Final = Record(
     run.RunList, _NAMESPACE, _SLOT, _NAME, _U8, _U64, _LIMIT, _LABELS, _U64, _U64, FLAG, later=4
 )
 EXPECTED: Final = Many(
-    Record(run.Expected, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
+    Record(run.ExpectedVersion, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
 )
 COMMIT: Final = Record(run.Commit, _NAMESPACE, _SLOT, EXPECTED, Many(Shape(), _CHANGES_MAX), _POSTS)
 TXN_COMMIT: Final = Record(run.TxnCommitPosts, _NAMESPACE, _U64, _POSTS)
@@ -127,7 +127,7 @@ _POSITION = Blob(0, POSITION_BYTES_MAX)
 EVENT_PATHS: Final = Record(engine.EventPaths, _NAMESPACE, _SLOT, Many(_NAME, terms.PATHS_MAX))
 _MATCHES = Many(Record(engine.Match, _NAME, ANY_NAME, DATA, _POSITION), terms.ITEMS_MAX)
 EVENT_LISTENERS: Final = Record(engine.EventListeners, _NAMESPACE, _SLOT, _MATCHES, _LIMIT)
-HEAR: Final = Record(engine.RunHear, _NAMESPACE, RUN, Maybe(STEP_NUMBER), _POSITION, DATA)
+HEAR: Final = Record(engine.RunDeliverEvent, _NAMESPACE, RUN, Maybe(STEP_NUMBER), _POSITION, DATA)
 SYSTEM_KEY: Final = Blob(1, SYSTEM_KEY_BYTES_MAX)
 _ANY_KEY = Blob(0, SYSTEM_KEY_BYTES_MAX)
 SYSTEM_READ: Final = Record(
@@ -137,7 +137,7 @@ SYSTEM_COMMIT: Final = Record(
     engine.SystemCommit,
     _NAMESPACE,
     _SLOT,
-    Many(Record(run.Expected, SYSTEM_KEY, _U64), _CHANGES_MAX),
+    Many(Record(run.ExpectedVersion, SYSTEM_KEY, _U64), _CHANGES_MAX),
     Many(Record(engine.SystemChange, SYSTEM_KEY, Maybe(DATA), _MS), _CHANGES_MAX),
     _POSTS,
 )
@@ -160,9 +160,9 @@ _TASK = Answer(run.Task, 3, steps=_STEPS)
 FUNCTIONS: Final = Answer(run.Functions, functions=_all(_FUNCTION))
 STARTED: Final = Answer(run.RunStarted)
 TASKS: Final = Answer(run.Tasks, tasks=_all(_TASK))
-REPORTED: Final = Answer(run.Reported)
-TOUCHED: Final = Answer(run.Touched, reasons=_PLAIN)
-ORDERED: Final = Answer(run.Ordered)
+REPORTED: Final = Answer(run.RunReportResult)
+TOUCHED: Final = Answer(run.RunTouchResult, reasons=_PLAIN)
+ORDERED: Final = Answer(run.RunOrderResult)
 DETAILS: Final = Answer(
     run.RunDetails,
     3,

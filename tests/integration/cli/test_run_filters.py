@@ -75,7 +75,7 @@ async def block(endpoints, namespace, count):
     async with flo.FloClient(endpoints, namespace=namespace) as client:
         gateway = client.runs._gateway
         slot = gateway.home(b"a")
-        take = wire.RunTake(gateway.namespace, slot, (wire.Served(b"a"),), b"w", count)
+        take = wire.RunTake(gateway.namespace, slot, (wire.ServedFunction(b"a"),), b"w", count)
         for task in (await gateway.write(take, slot)).tasks:
             head = gateway.namespace, task.run, task.task, 1, b"w", Next.RELEASE.value
             await gateway.write(wire.RunReport(*head, b"why", BLOCKED, amount=3_600_000), slot)
@@ -166,7 +166,7 @@ def test_a_retry_goes_on_through_the_loss_of_a_node(live, live_cluster, client, 
     with ThreadPoolExecutor(10) as threads:
         runs = list(threads.map(client.start, ["a"] * 30))
     assert client.runs.cancel("a").changed == 30
-    leader, order, killed = leader_of(live_cluster, live.namespace), bulk.Bulk._order, []
+    leader, order, killed = leader_of(live_cluster, live.namespace), bulk.BulkOperation._order, []
 
     async def order_and_kill(self, *arguments):
         await order(self, *arguments)
@@ -174,7 +174,7 @@ def test_a_retry_goes_on_through_the_loss_of_a_node(live, live_cluster, client, 
             killed.append(live_cluster.kill(leader))
 
     monkeypatch.setattr(bulk, "PAGE_RUNS", 10)
-    monkeypatch.setattr(bulk.Bulk, "_order", order_and_kill)
+    monkeypatch.setattr(bulk.BulkOperation, "_order", order_and_kill)
     try:
         ran = live("--format", "json", "run", "retry", "--state", "cancelled")
         assert json.loads(ran.stdout) == {

@@ -148,7 +148,7 @@ async def test_the_moved_clock_waits_for_followers(node, monkeypatch):
             await gateway.write(wire.RunTouch(b"shop", partition, b"w", ()), partition)
         finished.append(partition)
         await gateway.ask(
-            wire.RunTake(b"shop", partition, (wire.Served(b"f"),), b"w", wait_ms=60_000),
+            wire.RunTake(b"shop", partition, (wire.ServedFunction(b"f"),), b"w", wait_ms=60_000),
             partition,
             60_000,
         )

@@ -10,7 +10,7 @@ from flo import App, Context
 from flo.functions._store import event_index
 from flo.functions._store.event_index import EventIndex
 from flo.functions._store.events import EventLog
-from flo.wire.messages.engine_terms import Listen
+from flo.wire.messages.engine_terms import EventWait
 from flo.wire.messages.stream import StreamAppend, StreamItem, StreamTrim
 from tests.integration.functions.kit import PATIENCE_S, in_state, seen
 
@@ -181,7 +181,7 @@ async def test_the_index_finds_what_the_log_has(client, monkeypatch, room):
     index, end = EventIndex(gateway), await gateway.events.end()
 
     async def first(start, key):
-        listen = Listen(positions[start], b"key", b"%d" % key)
+        listen = EventWait(positions[start], b"key", b"%d" % key)
         event = await index.first("e", listen, end, lambda _: False)
         return event and int(event.data.rpartition(b":")[2][:-1])
 

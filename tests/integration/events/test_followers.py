@@ -14,10 +14,10 @@ from cluster.engine.followers_streams import StreamFollower
 from flo import ConflictError, Context, NotFoundError, ValidationError
 from flo.functions._store import system_keys as _system
 from flo.functions._store.events import CURSOR
-from flo.functions._store.followers import Followed, set_entry
+from flo.functions._store.followers import FollowerEntry, set_entry
 from flo.functions._store.triggers import StreamTrigger, set_stream_trigger
-from flo.wire.messages.engine_terms import Listen, encode_listen
-from flo.wire.messages.run import NewStep, RunReport, RunTake, Served
+from flo.wire.messages.engine_terms import EventWait, encode_listen
+from flo.wire.messages.run import NewStep, RunReport, RunTake, ServedFunction
 from flo.wire.run_terms import Next, StepKind, StepStatus
 from tests.integration.functions.kit import PATIENCE_S, in_state
 
@@ -64,10 +64,10 @@ async def open_waits(client, app, runs, each):
     gateway, function = client.runs._gateway, app.function(name="{t}waits")(lambda: None)
     slot = gateway.home(b"{t}")
     await gateway.events.follow(slot)
-    listen = encode_listen(Listen(await gateway.events.end()))
+    listen = encode_listen(EventWait(await gateway.events.end()))
     steps = (NewStep(b"", b"go", StepKind.EVENT.value, StepStatus.OPEN.value, listen),) * each
     started = [await client.start(function) for _ in range(runs)]
-    take = RunTake(b"default", slot, (Served(b"{t}waits"),), b"w")
+    take = RunTake(b"default", slot, (ServedFunction(b"{t}waits"),), b"w")
     for _ in started:
         (task,) = (await gateway.write(take, slot)).tasks
         report = RunReport(b"default", task.run, task.task, 1, b"w", Next.WAIT.value, steps=steps)
@@ -276,7 +276,7 @@ async def test_the_registry_starts_and_changes_followers(node, client, gateway, 
         await client.stream.append(stream.decode(), b"%d" % len(stream))
         assert await asyncio.wait_for(got.get(), PATIENCE_S) == len(stream)
     elsewhere = (gateway.home(b"take") + 1) % 4
-    await set_entry(gateway, elsewhere, Followed(b"default", b"take"), b"", 0)
+    await set_entry(gateway, elsewhere, FollowerEntry(b"default", b"take"), b"", 0)
     assert (
         await followers._entries(lambda n: node.client(n.decode()).runs._gateway, elsewhere)
         == set()

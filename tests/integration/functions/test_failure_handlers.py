@@ -8,7 +8,7 @@ from flo import App, Context, Failure, ValidationError
 from flo.functions._runtime import failure_handlers
 from flo.functions._runtime.failure_handlers import _Search
 from flo.testing import record
-from flo.wire.messages.run import RunTake, Served
+from flo.wire.messages.run import RunTake, ServedFunction
 from tests.integration.functions.kit import PATIENCE_S, error_of
 
 
@@ -67,7 +67,9 @@ async def test_an_end_that_no_worker_reports_is_found(node, client, app, alert, 
     await cancelled.cancel()
     if end == "lost lease":
         home = gateway.home(b"job")
-        await gateway.ask(RunTake(gateway.namespace, home, (Served(b"job"),), b"doomed"), home)
+        await gateway.ask(
+            RunTake(gateway.namespace, home, (ServedFunction(b"job"),), b"doomed"), home
+        )
     await node.clock.jump("2m")
     error = await error_of(run)
     node.serve(app)

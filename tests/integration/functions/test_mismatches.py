@@ -13,7 +13,7 @@ from flo import App, StepError, ValidationError
 from flo.cli import main
 from flo.functions._runtime import checking, replay
 from flo.functions._store.gateway import Gateway
-from flo.functions._store.step_marks import Marks
+from flo.functions._store.step_fingerprints import StepFingerprints
 from flo.wire.messages.run import RunReport
 from tests.integration.functions.edited_orders import app_of, charge, done, fee_and_goods, goods
 from tests.support.deploys import serve_ready
@@ -241,7 +241,7 @@ async def test_harmless_edits_go_on(begun, play):
 
 async def test_steps_without_marks_are_not_compared(client, begun, play, monkeypatch):
     with monkeypatch.context() as old_worker:
-        old_worker.setattr(Marks, "put", lambda *_: None)
+        old_worker.setattr(StepFingerprints, "put", lambda *_: None)
         run = await begun(goods)
     report = await flo.testing.check(app_of(notified), client)
     assert (report.ok, report.unmarked) == (True, 1)
@@ -286,7 +286,7 @@ async def test_each_step_of_a_long_run_is_compared(client, begun, play, monkeypa
 
     with monkeypatch.context() as first_worker:
         if is_in_memo:
-            first_worker.setattr(Marks, "page_out", lambda *_: (0, ()))
+            first_worker.setattr(StepFingerprints, "page_out", lambda *_: (0, ()))
         run = await begun(counting(450))
     await play(counting(450, 7))
     assert "step:charge#8 " in await reason_of(run)

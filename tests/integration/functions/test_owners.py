@@ -7,7 +7,7 @@ import logging
 import pytest
 
 from flo import App, ConflictError, FloClient, NotFoundError
-from flo.functions._runtime import ownership, presence, registration, roster
+from flo.functions._runtime import live_workers, ownership, presence, registration
 from flo.functions._store.endpoints import endpoint_of
 from flo.wire.messages.worker import WorkerHeartbeat, WorkerProcess, WorkerRegister
 from flo.wire.messages.worker_apps import with_app
@@ -77,11 +77,11 @@ async def test_a_rollback_takes_over_at_its_start(client) -> None:
 async def test_a_rollback_takes_over_from_a_dead_worker(client, monkeypatch, app) -> None:
     await client.new_worker(release(2)).announce()
     await register(client, app)
-    monkeypatch.setattr(roster, "SILENT_S", 3600)
+    monkeypatch.setattr(live_workers, "SILENT_S", 3600)
     async with serving(client, release(1)):
         assert await stored(client) == SECOND
-        monkeypatch.setattr(roster, "SILENT_S", 0.1)
-        monkeypatch.setattr(roster, "WATCH_S", 0.1)
+        monkeypatch.setattr(live_workers, "SILENT_S", 0.1)
+        monkeypatch.setattr(live_workers, "WATCH_S", 0.1)
         await becomes(client, FIRST)
 
 
@@ -91,7 +91,7 @@ async def test_an_old_heartbeat_does_not_mean_death_after_an_outage(
     await client.new_worker(release(2)).announce()
     await register(client, "shop")
     await node.clock.advance("2m")
-    monkeypatch.setattr(roster, "WATCH_S", 3600)
+    monkeypatch.setattr(live_workers, "WATCH_S", 3600)
     announcing = asyncio.create_task(client.new_worker(release(1)).announce())
     async with serving(client, release(1)):
         assert not announcing.done()

@@ -8,11 +8,17 @@ from click.testing import CliRunner
 
 import flo.sync
 from cluster.engine import schedules
-from cluster.engine.work import Work
+from cluster.engine.work import TaskContext
 from flo import NotFoundError, ValidationError
 from flo.cli import main
 from flo.functions._store import system_keys as _system
-from flo.functions._store.schedules import Memo, Place, Schedule, run_of_slot, set_schedule
+from flo.functions._store.schedules import (
+    Memo,
+    Schedule,
+    ScheduleLocation,
+    run_of_slot,
+    set_schedule,
+)
 from flo.wire.messages.run import Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import Next
@@ -46,11 +52,11 @@ def hours(node, client, gateway):
 
 def serve(gateway, run, memo=b""):
     task = Task(run, 1, b"@schedule/report", b"null", 0, 1, 0, 0, 0, b"", b"", memo, 0, 0, ())
-    return schedules.serve(Work(gateway, task, b"engine"))
+    return schedules.serve(TaskContext(gateway, task, b"engine"))
 
 
 def own_run(client):
-    return client.runs.get(format_id(Place(client.runs._gateway, b"report").run))
+    return client.runs.get(format_id(ScheduleLocation(client.runs._gateway, b"report").run))
 
 
 async def test_each_slot_starts_a_run_and_an_outage_the_last(node, client, gateway, hours):
@@ -137,7 +143,7 @@ async def test_it_sleeps_half_as_long_while_the_partition_is_ahead(node, gateway
     await node.clock.advance(0)
     behind_ms = node.clock.wall_ms() // HOUR * HOUR - HOUR // 2
     monkeypatch.setattr(gateway, "now_ms", lambda: behind_ms)
-    report = await serve(gateway, Place(gateway, b"report").run)
+    report = await serve(gateway, ScheduleLocation(gateway, b"report").run)
     assert (report.amount, report.posts) == (HOUR // 4, ())
 
 
@@ -145,7 +151,7 @@ async def test_a_run_with_a_foreign_id_hands_over(node, client, gateway):
     await set_schedule(gateway, b"report", HOURLY)
     await own_run(client).cancel()
     await node.clock.advance("2s")
-    run, memo = Place(gateway, b"report").run[:2] + bytes(14), Memo(skipped=7).encode()
+    run, memo = ScheduleLocation(gateway, b"report").run[:2] + bytes(14), Memo(skipped=7).encode()
     report = await serve(gateway, run, memo)
     assert report.next == Next.CANCEL
     await _system.commit(gateway, slot_of_id(run), {}, (), report.posts)

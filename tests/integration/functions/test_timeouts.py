@@ -20,7 +20,9 @@ ENDS = ("completed", "failed")
 
 @pytest.fixture
 def app(monkeypatch):
-    monkeypatch.setattr(attempt, "_AFTER_TIMED_OUT_CODE", attempt.Ending(Next.RELEASE, amount=20))
+    monkeypatch.setattr(
+        attempt, "_AFTER_TIMED_OUT_CODE", attempt.TaskOutcome(Next.RELEASE, amount=20)
+    )
     monkeypatch.setattr(timed_out, "GRACE_S", 0.1)
     return App(edition=2)
 

@@ -84,15 +84,15 @@ async def test_node_unreachable(three: Watched) -> None:
 
 async def test_distant_node(three: Watched, fault: pytest.MonkeyPatch) -> None:
     """Each round trip counts as long; tests/unit/node/test_distance.py has the threshold."""
-    fault.setattr("cluster.monitor.distance.DISTANT_MS", -1)
-    fault.setattr("cluster.monitor.distance.LASTING_S", 0.0)
+    fault.setattr("cluster.monitor.round_trips.DISTANT_MS", -1)
+    fault.setattr("cluster.monitor.round_trips.LASTING_S", 0.0)
     async with three.finding("distant_node", "node 1 is far from nodes 2 and 3"):
         fault.undo()
 
 
 async def test_partition_held_up(three: Watched, fault: pytest.MonkeyPatch) -> None:
     """An endless loop runs for a second. tests/unit/node has the threshold."""
-    fault.setattr("cluster.doors.resp.in_flight.HOLD_UP_S", 0.0)
+    fault.setattr("cluster.protocols.resp.in_flight.HOLD_UP_S", 0.0)
     script = "while true do end"
     async with aclosing(Redis(host="127.0.0.1", port=three.ports[1], client_name="cron")) as client:
         sha = await client.script_load(script)
@@ -110,7 +110,7 @@ async def test_partition_held_up(three: Watched, fault: pytest.MonkeyPatch) -> N
         for name in (b"(cron)", sha.encode()):
             assert name in status
             assert name not in without_names(status)
-        fault.setattr("cluster.monitor.hold_ups.HELD_UP_MINUTES", 0)
+        fault.setattr("cluster.monitor.slow_commands.HELD_UP_MINUTES", 0)
 
 
 @pytest.mark.nightly

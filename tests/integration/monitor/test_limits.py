@@ -131,7 +131,7 @@ async def test_a_full_namespace_after_a_failover_and_a_restart(three: Watched):
             await other.kv.put(key, b"v")
     await three.stop(*list(three.running))
     with pytest.MonkeyPatch.context() as uncounted:
-        uncounted.setattr("cluster.upkeep.metering.Metering.tick", lambda _: None)
+        uncounted.setattr("cluster.upkeep.metering.UsageScanScheduler.tick", lambda _: None)
         await three.start(1, 2, 3)
         await three.ready()
         async with three.client() as client:

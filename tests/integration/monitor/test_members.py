@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster.assembly.data import NodeData
-from cluster.control.document import Document
+from cluster.control.document import MembershipDocument
 from cluster.levels import LEVELS, MEMBERS
 from cluster.membership.registry import Change
 from tests.integration.kit import eventually
@@ -128,7 +128,7 @@ async def test_later_copies_leave_a_node_ready(three: Watched, monkeypatch) -> N
 
 
 async def test_zone_shared(three: Watched) -> None:
-    def crowd(document: Document) -> Document:
+    def crowd(document: MembershipDocument) -> MembershipDocument:
         zones = dict.fromkeys(document.nodes, "b") | dict.fromkeys(document.plan[0].nodes, "a")
         nodes = {at: each._replace(zone=zones[at]) for at, each in document.nodes.items()}
         return document._replace(nodes=nodes)

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from cluster.engine.push.poster import new_socket
+from cluster.engine.push.http_client import new_socket
 from flo import FloClient, ValidationError
 from flo.functions._store.endpoints import check_url, is_link_local
 from flo.functions._store.push import flaw_of_signature, signature

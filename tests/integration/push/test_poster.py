@@ -7,14 +7,14 @@ import subprocess
 import pytest
 from starlette.responses import JSONResponse, RedirectResponse, Response
 
-from cluster.engine.push.poster import ANSWER_BYTES_MAX, CallError, Poster
+from cluster.engine.push.http_client import ANSWER_BYTES_MAX, CallError, EndpointClient
 from tests.integration.push.kit import Port, answering
 from tests.support.prerequisites import require_program
 
 
 @pytest.fixture
 async def post():
-    poster = Poster()
+    poster = EndpointClient()
     yield lambda url, timeout_ms=60_000: poster.post(url, b"{}", {}, timeout_ms)
     await poster.close()
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from flo.cli.config.load import Given, load
+from flo.cli.config.load import SettingSources, load
 from flo.cli.config.table import TABLES
 from flo.cli.node import build_config
 
@@ -18,7 +18,7 @@ EXAMPLES = re.findall(r"```toml\n(.*?)```", DOCUMENT.read_text(), re.DOTALL)
 def test_each_example_is_a_configuration(tmp_path: Path, text: str) -> None:
     path = tmp_path / "flo.toml"
     path.write_text(text)
-    chosen = load(TABLES, Given({}, {}, str(path)))
+    chosen = load(TABLES, SettingSources({}, {}, str(path)))
     build_config(chosen, secret=SECRET)
     assert any(each.source != "default" for each in chosen.values())
 
@@ -26,7 +26,7 @@ def test_each_example_is_a_configuration(tmp_path: Path, text: str) -> None:
 def test_the_first_example_is_a_node_of_three(tmp_path: Path) -> None:
     path = tmp_path / "flo.toml"
     path.write_text(EXAMPLES[0])
-    config = build_config(load(TABLES, Given({}, {}, str(path))), secret=SECRET)
+    config = build_config(load(TABLES, SettingSources({}, {}, str(path))), secret=SECRET)
     assert [member.zone for member in config.members] == ["rack-a", "rack-b", "rack-c"]
     assert (config.node_id, config.partition_count, config.replication) == (1, 16, 3)
     assert config.limits.value_bytes_max == 512 << 10

@@ -6,14 +6,20 @@ import pytest
 
 from flo.cli.config.errors import ConfigurationError
 from flo.cli.config.file import read_file
-from flo.cli.config.load import Chosen, Configuration, Given, load, unknown_variables
+from flo.cli.config.load import (
+    Configuration,
+    ResolvedValue,
+    SettingSources,
+    load,
+    unknown_variables,
+)
 from flo.cli.config.table import SETTINGS, TABLES
 
 
 def load_text(directory: Path, text: str, *tables: str) -> Configuration:
     path = directory / "flo.toml"
     path.write_text(text)
-    return load(tables or TABLES, Given({}, {}, str(path)))
+    return load(tables or TABLES, SettingSources({}, {}, str(path)))
 
 
 def refusal(directory: Path, text: str, *tables: str) -> str:
@@ -24,8 +30,8 @@ def refusal(directory: Path, text: str, *tables: str) -> str:
 
 
 def test_without_anything_the_defaults_count() -> None:
-    chosen = load(TABLES, Given({}, {}, None))
-    assert chosen == {each.place: Chosen(each.default, "default") for each in SETTINGS}
+    chosen = load(TABLES, SettingSources({}, {}, None))
+    assert chosen == {each.place: ResolvedValue(each.default, "default") for each in SETTINGS}
 
 
 def test_flags_win_over_environment_over_file_over_defaults(tmp_path: Path) -> None:
@@ -34,10 +40,13 @@ def test_flags_win_over_environment_over_file_over_defaults(tmp_path: Path) -> N
     flags: dict[str, str | None] = {"node.partitions": "3"}
     environment = {"FLO_PARTITIONS": "2"}
     cases = [
-        (Given(flags, environment, str(path)), Chosen(3, "--partitions")),
-        (Given({}, environment, str(path)), Chosen(2, "FLO_PARTITIONS")),
-        (Given({}, {}, str(path)), Chosen(1, f"{path}, line 2")),
-        (Given({"node.partitions": None}, {"FLO_PARTITIONS": ""}, None), Chosen(8, "default")),
+        (SettingSources(flags, environment, str(path)), ResolvedValue(3, "--partitions")),
+        (SettingSources({}, environment, str(path)), ResolvedValue(2, "FLO_PARTITIONS")),
+        (SettingSources({}, {}, str(path)), ResolvedValue(1, f"{path}, line 2")),
+        (
+            SettingSources({"node.partitions": None}, {"FLO_PARTITIONS": ""}, None),
+            ResolvedValue(8, "default"),
+        ),
     ]
     for given, expected in cases:
         assert load(["node"], given)["node.partitions"] == expected
@@ -52,11 +61,11 @@ def test_each_setting_can_be_given_in_each_place(tmp_path: Path) -> None:
         quoted = f'"{default}"' if isinstance(default, str) else text.lower()
         found = load_text(tmp_path, f"[{setting.table}]\n{setting.name} = {quoted}\n")
         where = f"{tmp_path}/flo.toml, line 2"
-        assert found[setting.place] == Chosen(default, where)
-        variable = load(TABLES, Given({}, {setting.environment: text}, None))
-        assert variable[setting.place] == Chosen(default, setting.environment)
-        flag = load(TABLES, Given({setting.place: text}, {}, None))
-        assert flag[setting.place] == Chosen(default, setting.flag)
+        assert found[setting.place] == ResolvedValue(default, where)
+        variable = load(TABLES, SettingSources({}, {setting.environment: text}, None))
+        assert variable[setting.place] == ResolvedValue(default, setting.environment)
+        flag = load(TABLES, SettingSources({setting.place: text}, {}, None))
+        assert flag[setting.place] == ResolvedValue(default, setting.flag)
 
 
 def test_the_environment_names_the_file_and_the_option_wins(tmp_path: Path) -> None:
@@ -64,9 +73,9 @@ def test_the_environment_names_the_file_and_the_option_wins(tmp_path: Path) -> N
     one.write_text("[node]\nid = 1")
     two.write_text("[node]\nid = 2")
     environment = {"FLO_CONFIG": str(one)}
-    assert load(["node"], Given({}, environment, None))["node.id"].value == 1
-    assert load(["node"], Given({}, environment, str(two)))["node.id"].value == 2
-    assert load(["node"], Given({}, {"FLO_CONFIG": ""}, None))["node.id"].value is None
+    assert load(["node"], SettingSources({}, environment, None))["node.id"].value == 1
+    assert load(["node"], SettingSources({}, environment, str(two)))["node.id"].value == 2
+    assert load(["node"], SettingSources({}, {"FLO_CONFIG": ""}, None))["node.id"].value is None
 
 
 @pytest.mark.parametrize(
@@ -122,39 +131,39 @@ def test_a_file_that_is_not_valid_does_not_show_its_content(tmp_path: Path) -> N
 
 
 def test_what_was_typed_wrong_names_its_place() -> None:
-    given = Given({"node.id": "x"}, {}, None)
+    given = SettingSources({"node.id": "x"}, {}, None)
     with pytest.raises(ConfigurationError, match=r'^--id must be a whole number, not "x"'):
         load(["node"], given)
     with pytest.raises(
         ConfigurationError, match=r'^FLO_LIMITS_CALLS_MAX must be at least 1, not "0"'
     ):
-        load(["limits"], Given({}, {"FLO_LIMITS_CALLS_MAX": "0"}, None))
+        load(["limits"], SettingSources({}, {"FLO_LIMITS_CALLS_MAX": "0"}, None))
     with pytest.raises(ConfigurationError, match=r"^--cluster must be a non-empty string"):
-        load(["node"], Given({"node.cluster": ""}, {}, None))
+        load(["node"], SettingSources({"node.cluster": ""}, {}, None))
 
 
 def test_what_is_wrong_is_refused_although_something_else_wins(tmp_path: Path) -> None:
     path = tmp_path / "flo.toml"
     path.write_text("[node]\nid = 0\n")
     with pytest.raises(ConfigurationError, match=r"line 2: node.id must be 1 to 65535"):
-        load(["node"], Given({"node.id": "1"}, {"FLO_NODE_ID": "1"}, str(path)))
+        load(["node"], SettingSources({"node.id": "1"}, {"FLO_NODE_ID": "1"}, str(path)))
     with pytest.raises(ConfigurationError, match=r"^FLO_NODE_ID must be"):
-        load(["node"], Given({"node.id": "1"}, {"FLO_NODE_ID": "x"}, None))
+        load(["node"], SettingSources({"node.id": "1"}, {"FLO_NODE_ID": "x"}, None))
 
 
 def test_a_file_that_cannot_be_read_says_who_named_it(tmp_path: Path) -> None:
     missing = str(tmp_path / "missing.toml")
     with pytest.raises(ConfigurationError, match=r"missing.toml: No such file.*Correct --config"):
-        load(["node"], Given({}, {"FLO_CONFIG": "other"}, missing))
+        load(["node"], SettingSources({}, {"FLO_CONFIG": "other"}, missing))
     with pytest.raises(ConfigurationError, match=r"No such file.*Correct FLO_CONFIG"):
-        load(["node"], Given({}, {"FLO_CONFIG": missing}, None))
+        load(["node"], SettingSources({}, {"FLO_CONFIG": missing}, None))
     with pytest.raises(ConfigurationError, match=r"Is a directory"):
-        load(["node"], Given({}, {}, str(tmp_path)))
+        load(["node"], SettingSources({}, {}, str(tmp_path)))
     with pytest.raises(ConfigurationError, match=r"cannot read"):
-        load(["node"], Given({}, {"FLO_CONFIG": "other"}, ""))
+        load(["node"], SettingSources({}, {"FLO_CONFIG": "other"}, ""))
     (tmp_path / "binary").write_bytes(b"\xff\xfe\x00")
     with pytest.raises(ConfigurationError, match=r"binary is not UTF-8 text"):
-        load(["node"], Given({}, {}, str(tmp_path / "binary")))
+        load(["node"], SettingSources({}, {}, str(tmp_path / "binary")))
 
 
 def test_a_byte_order_mark_and_the_line_ends_of_windows_do_no_harm(tmp_path: Path) -> None:

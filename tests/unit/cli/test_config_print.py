@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from flo.cli import main
 from flo.cli.config.display import to_toml
 from flo.cli.config.errors import ConfigurationError
-from flo.cli.config.load import Chosen, Given, load
+from flo.cli.config.load import ResolvedValue, SettingSources, load
 from flo.cli.config.table import SETTINGS, TABLES
 
 THREE = "1=10.0.0.1:9500,2=10.0.0.2:9500@b,3=[::1]:9501@c"
@@ -103,13 +103,13 @@ def test_print_config_refuses_what_a_start_refuses(tmp_path: Path) -> None:
 
 @given(st.text(st.characters(exclude_categories=["Cs"]), min_size=1), st.text(max_size=20))
 def test_any_text_and_any_source_is_valid_toml(text: str, source: str) -> None:
-    chosen = dict(load(TABLES, Given({}, {}, None)))
-    chosen["client.namespace"] = Chosen(text, source)
+    chosen = dict(load(TABLES, SettingSources({}, {}, None)))
+    chosen["client.namespace"] = ResolvedValue(text, source)
     assert tomllib.loads(to_toml(chosen, {}))["client"]["namespace"] == text
 
 
 def test_a_path_that_is_not_utf8_cannot_be_printed() -> None:
-    chosen = dict(load(TABLES, Given({}, {}, None)))
-    chosen["node.data_dir"] = Chosen("data-\udcff", "--data-dir")
+    chosen = dict(load(TABLES, SettingSources({}, {}, None)))
+    chosen["node.data_dir"] = ResolvedValue("data-\udcff", "--data-dir")
     with pytest.raises(ConfigurationError, match=r"node.data_dir is not UTF-8"):
         to_toml(chosen, {})

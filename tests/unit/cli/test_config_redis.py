@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from cluster.config.node import ConfigError, NodeConfig
 from flo.cli import main
-from flo.cli.config.load import Given, load
+from flo.cli.config.load import SettingSources, load
 from flo.cli.config.table import TABLES
 from flo.cli.node import build_config
 
@@ -19,7 +19,10 @@ def test_the_environment_is_printed_as_a_table_that_means_the_same(tmp_path):
     text = CliRunner().invoke(main, ["node", "--print-config"], env=environment).stdout
     assert 'databases = { 15 = "cache", 0 = "a=b" }  # FLO_REDIS_DATABASES' in text
     (tmp_path / "flo.toml").write_text(text)
-    for given in (Given({}, environment, None), Given({}, {}, str(tmp_path / "flo.toml"))):
+    for given in (
+        SettingSources({}, environment, None),
+        SettingSources({}, {}, str(tmp_path / "flo.toml")),
+    ):
         assert build_config(load(TABLES, given)).redis_databases == PAIRS
 
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from flo.cli.kv import listing
-from flo.cli.kv.listing import Progress, Wanted
+from flo.cli.kv.listing import ListQuery, Progress
 from flo.client import FloClient
 from flo.wire.connection import Request
 from flo.wire.messages import core as wire
@@ -30,7 +30,7 @@ async def test_pages_come_before_the_last_one_is_read() -> None:
             return Hold() if scans == 2 else None
 
         cluster.nodes[0].script = hold_second_scan
-        pages = listing.pages(client, Wanted("", 2000, keys_only=False))
+        pages = listing.pages(client, ListQuery("", 2000, keys_only=False))
         first = await anext(pages)
         assert (len(first.names), len(first.entries), first.more) == (1000, 1000, True)
         second = asyncio.ensure_future(anext(pages))

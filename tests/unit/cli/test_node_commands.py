@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from cluster.config.node import NodeConfig
 from cluster.util.addresses import Address, Member
 from flo.cli import main
-from flo.cli.config.load import Given, load
+from flo.cli.config.load import SettingSources, load
 from flo.cli.config.table import SETTINGS
 from flo.cli.node import NODE_TABLES, build_config
 
@@ -17,7 +17,7 @@ THREE = "1=10.0.0.1:9500,2=10.0.0.2:9500@b,3=10.0.0.3:9501"
 
 def built(*, secret: bytes | None = None, **flags: str) -> NodeConfig:
     """The configuration from these options alone."""
-    given = Given({f"node.{name}": value for name, value in flags.items()}, {}, None)
+    given = SettingSources({f"node.{name}": value for name, value in flags.items()}, {}, None)
     return build_config(load(NODE_TABLES, given), secret=secret)
 
 

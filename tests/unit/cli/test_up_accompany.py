@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from flo.cli.up import accompany
-from flo.cli.up.accompany import Company
+from flo.cli.up import monitor
 from flo.cli.up.children import Child
 from flo.cli.up.errors import UpError
+from flo.cli.up.monitor import LocalClusterMonitor
 from flo.wire.messages.access import Auth
 from flo.wire.messages.core import Done
 from tests.access.kit import ROOT_KEY, SECRET
@@ -58,7 +58,7 @@ async def running(
         for child, node in zip(children, cluster.nodes, strict=True):
             child.port = int(node.address.rpartition(":")[2])
         screen = Recorder()
-        company = Company(children, screen, secret)
+        company = LocalClusterMonitor(children, screen, secret)
         watches = [asyncio.create_task(child.watch(company.news)) for child in children]
         run = asyncio.create_task(company.run())
         try:
@@ -71,7 +71,7 @@ async def running(
 
 @pytest.fixture(autouse=True)
 def look_often(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(accompany, "LOOK_INTERVAL_S", 0.01)
+    monkeypatch.setattr(monitor, "LOOK_INTERVAL_S", 0.01)
 
 
 async def test_it_waits_for_leaders_and_welcomes(tmp_path: Path) -> None:

@@ -8,20 +8,20 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.data_directory import DataDirectory
-from cluster.control.founding import FoundingParameters
 from cluster.peers.secret import load_secret
 from cluster.util.addresses import parse_members
 from flo.cli import main
 from flo.cli.up import checks
-from flo.cli.up.checks import Size, check_plain, size_of
+from flo.cli.up.checks import ClusterSize, check_plain, size_of
 from flo.cli.up.errors import UpError
 from tests.support.ports import free_base_port
 
 
 def _found(directory: Path, nodes: int = 3, partitions: int = 4) -> None:
     members = ",".join(f"{each}=127.0.0.1:{9499 + each}" for each in range(1, nodes + 1))
-    parameters = FoundingParameters(parse_members(members), partition_count=partitions)
+    parameters = BootstrapParameters(parse_members(members), partition_count=partitions)
     DataDirectory(directory / "node-2", 2, parameters).close()
 
 
@@ -40,14 +40,14 @@ def test_a_taken_port_is_named_and_the_secret_kept(tmp_path: Path) -> None:
 
 
 def test_a_new_cluster_has_the_size_given_or_the_default(tmp_path: Path) -> None:
-    assert size_of(tmp_path, None, None) == Size(3, 8)
-    assert size_of(tmp_path, 5, 16) == Size(5, 16)
+    assert size_of(tmp_path, None, None) == ClusterSize(3, 8)
+    assert size_of(tmp_path, 5, 16) == ClusterSize(5, 16)
 
 
 def test_a_cluster_keeps_the_size_it_was_founded_with(tmp_path: Path) -> None:
     _found(tmp_path)
-    assert size_of(tmp_path, None, None) == Size(3, 4)
-    assert size_of(tmp_path, 3, 4) == Size(3, 4)
+    assert size_of(tmp_path, None, None) == ClusterSize(3, 4)
+    assert size_of(tmp_path, 3, 4) == ClusterSize(3, 4)
 
 
 @pytest.mark.parametrize(("option", "given", "found"), [("--nodes", 5, 3), ("--partitions", 8, 4)])

@@ -7,16 +7,16 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from flo.cli.up.display_state import NOTHING_SEEN, DisplayState, NodeRow, StatusSample, draw, moves
 from flo.cli.up.live import LiveScreen, render
-from flo.cli.up.picture import NOTHING_SEEN, Look, NodeRow, Picture, draw, moves
 from flo.cli.up.screens import PlainScreen
 from tests.unit.cli.up_kit import partition, replica, started
 
 
-def _look(at_s: float, commands: int, reads: int = 0, *, leader: int = 1) -> Look:
+def _look(at_s: float, commands: int, reads: int = 0, *, leader: int = 1) -> StatusSample:
     one = replica(1, role="leader", commands=commands, reads=reads)
     other = replica(2, commands=commands)._replace(applied_index=7)
-    return Look(at_s, (partition(0, leader, one, other),), frozenset((1, 2)))
+    return StatusSample(at_s, (partition(0, leader, one, other),), frozenset((1, 2)))
 
 
 async def test_a_row_says_what_a_node_does(tmp_path: Path) -> None:
@@ -47,7 +47,7 @@ async def test_a_node_that_counts_from_0_again_has_no_rate_below_0(tmp_path: Pat
 async def test_states(tmp_path: Path) -> None:
     child = await started(1, tmp_path)
 
-    def state(look: Look) -> str:
+    def state(look: StatusSample) -> str:
         return draw([child], look, NOTHING_SEEN).rows[0].state
 
     assert state(NOTHING_SEEN) == "starting"
@@ -56,7 +56,7 @@ async def test_states(tmp_path: Path) -> None:
     assert state(_look(1.0, 0)) == "up"
     assert state(_look(1.0, 0)._replace(answered=frozenset((2,)))) == "silent"
     stranger = partition(0, 2, replica(1)._replace(takes_part=False), replica(2))
-    assert state(Look(1.0, (stranger,), frozenset((1, 2)))) == "shut out"
+    assert state(StatusSample(1.0, (stranger,), frozenset((1, 2)))) == "shut out"
     await child.stop()
     await child.watch(asyncio.Queue())
     assert state(NOTHING_SEEN) == "ended"
@@ -65,9 +65,9 @@ async def test_states(tmp_path: Path) -> None:
 
 
 def test_moves_of_leaders_share_a_line_when_they_share_a_way() -> None:
-    def led_by(*leaders: int) -> Look:
+    def led_by(*leaders: int) -> StatusSample:
         found = [partition(number, leader, replica(1)) for number, leader in enumerate(leaders)]
-        return Look(0.0, found, frozenset())
+        return StatusSample(0.0, found, frozenset())
 
     before, now = led_by(1, 1, 1, 2, 2), led_by(2, 2, 0, 2, 1)
     assert moves(before, now) == [
@@ -78,13 +78,13 @@ def test_moves_of_leaders_share_a_line_when_they_share_a_way() -> None:
     assert moves(NOTHING_SEEN, now) == []
 
 
-def _picture(*, leaderless: tuple[int, ...] = (), progress: str = "") -> Picture:
+def _picture(*, leaderless: tuple[int, ...] = (), progress: str = "") -> DisplayState:
     row = NodeRow(1, "127.0.0.1:9000", "up", 3, 8, 0, 12345.4, 678.0, 4_194_304, 64 << 20)
     gone = NodeRow(2, "127.0.0.1:9001", "ended")
-    return Picture((row, gone), 8, leaderless, progress)
+    return DisplayState((row, gone), 8, leaderless, progress)
 
 
-def _drawn(picture: Picture) -> str:
+def _drawn(picture: DisplayState) -> str:
     text = io.StringIO()
     Console(file=text, width=80).print(render(picture))
     return text.getvalue()

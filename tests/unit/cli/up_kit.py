@@ -7,7 +7,7 @@ from pathlib import Path
 
 from flo.cli.cluster.overview import Partition, Replica
 from flo.cli.up.children import Child
-from flo.cli.up.picture import Picture
+from flo.cli.up.display_state import DisplayState
 
 READY = "import sys; print('flo node ready', flush=True); sys.stdin.read(); sys.exit(5)"
 """Ends when its stdin is closed."""
@@ -35,7 +35,7 @@ class Recorder:
 
     def __init__(self) -> None:
         self.lines: list[str] = []
-        self.pictures: list[Picture] = []
+        self.pictures: list[DisplayState] = []
         self._news = asyncio.Event()
 
     def __enter__(self) -> "Recorder":
@@ -48,7 +48,7 @@ class Recorder:
         self.lines.append(line)
         self._news.set()
 
-    def show(self, picture: Picture) -> None:
+    def show(self, picture: DisplayState) -> None:
         self.pictures.append(picture)
         self._news.set()
 

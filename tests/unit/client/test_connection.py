@@ -13,7 +13,7 @@ from flo._rpc.connection import (
     Connection,
 )
 from flo._rpc.endpoints import Endpoint
-from flo._rpc.transport import EXPIRED, Channel, Lost
+from flo._rpc.transport import EXPIRED, Channel, ChannelLost
 from flo.exceptions import InvalidMagicError, UnexpectedEofError, ValidationError
 from flo.wire.client import ClientConnection
 from flo.wire.connection import Rejected, Request, ServerConnection, encode_answer
@@ -151,7 +151,7 @@ async def test_nothing_is_written_directly_to_a_closed_transport() -> None:
     setup.connection.close("the test says so")
     reply = setup.connection.send(Ping(), CONTEXT)
     setup.connection.connection_lost(None)
-    assert isinstance(await reply, Lost)
+    assert isinstance(await reply, ChannelLost)
     assert not await setup.bodies()
 
 
@@ -249,7 +249,7 @@ async def test_a_lost_connection_loses_what_was_not_answered() -> None:
     waiting = asyncio.create_task(setup.connection.writable())
     setup.connection.connection_lost(ConnectionResetError("reset"))
     lost = reply.result()
-    assert isinstance(lost, Lost)
+    assert isinstance(lost, ChannelLost)
     assert lost.error is UnexpectedEofError
     assert "node:9000" in lost.message
     assert "reset" in lost.message
@@ -266,7 +266,7 @@ async def test_garbage_is_told_from_an_end() -> None:
     assert setup.transport.aborted
     setup.connection.connection_lost(None)
     lost = reply.result()
-    assert isinstance(lost, Lost)
+    assert isinstance(lost, ChannelLost)
     assert lost.error is InvalidMagicError
 
 
@@ -277,7 +277,7 @@ async def test_close_says_why() -> None:
     assert setup.transport.aborted
     setup.connection.connection_lost(None)
     lost = reply.result()
-    assert isinstance(lost, Lost)
+    assert isinstance(lost, ChannelLost)
     assert "enough" in lost.message
 
 
@@ -298,8 +298,8 @@ async def test_a_frame_too_long_is_refused_as_the_longest_request() -> None:
     assert reply.message == "payload of 3 MiB: at most 1"
     assert setup.transport.aborted
     setup.connection.connection_lost(None)
-    assert isinstance(await short, Lost)
-    assert isinstance(await long, Lost)
+    assert isinstance(await short, ChannelLost)
+    assert isinstance(await long, ChannelLost)
 
 
 async def test_a_connection_that_is_turned_away_is_not_blamed_for_its_manners() -> None:
@@ -359,7 +359,7 @@ async def test_before_the_end_everything_is_given_back() -> None:
     requests = setup.requests()
     finishing = asyncio.create_task(setup.connection.finish("enough"))
     assert await setup.bodies() == [CancelWait(1)]
-    assert isinstance(reply.result(), Lost)
+    assert isinstance(reply.result(), ChannelLost)
     setup.answer(requests, MESSAGE)
     await asyncio.sleep(0)
     (settle,) = setup.requests()

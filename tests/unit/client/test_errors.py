@@ -43,7 +43,7 @@ from flo import (
     WrongLoopError,
     is_connection_error,
 )
-from flo._rpc.call import Call, Era
+from flo._rpc.call import Call, CancellationScope
 from flo._rpc.errors import refusal_error
 from flo.wire.messages import core as wire
 from flo.wire.status import STATUS_OF_REASON, Refusal, Status
@@ -71,7 +71,7 @@ def made(kind: type[FloError]) -> FloError:
 
 def call(*, is_write: bool = True, may_have_run: bool = False) -> Call:
     body = wire.KvPut(b"n", b"key", b"") if is_write else wire.KvGet(b"n", b"key")
-    made = Call(body, 3, 0.0, 5.0, Era(), is_write=is_write)
+    made = Call(body, 3, 0.0, 5.0, CancellationScope(), is_write=is_write)
     made.may_have_run = may_have_run
     return made
 

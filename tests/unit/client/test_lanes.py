@@ -1,10 +1,10 @@
 """Work of one lane stays in its order, whatever fails."""
 
-from flo._worker.ordering import Lanes
+from flo._worker.ordering import OrderingGroups
 
 
 def test_of_a_lane_one_begins_at_a_time() -> None:
-    lanes: Lanes[str] = Lanes()
+    lanes: OrderingGroups[str] = OrderingGroups()
     assert lanes.add(1, "a")
     assert not lanes.add(1, "b")
     assert lanes.add(2, "c")
@@ -14,7 +14,7 @@ def test_of_a_lane_one_begins_at_a_time() -> None:
 
 
 def test_what_is_behind_a_failure_does_not_begin() -> None:
-    lanes: Lanes[str] = Lanes()
+    lanes: OrderingGroups[str] = OrderingGroups()
     for each in "abc":
         lanes.add(1, each)
     assert lanes.fail(1, "a") == ["b", "c"]
@@ -22,7 +22,7 @@ def test_what_is_behind_a_failure_does_not_begin() -> None:
 
 
 def test_a_request_that_was_under_way_brings_nothing_out_of_order() -> None:
-    lanes: Lanes[str] = Lanes()
+    lanes: OrderingGroups[str] = OrderingGroups()
     lanes.add(1, "a")
     lanes.fail(1, "a")
     assert not lanes.accepts(1, ["d"], 7), "the server does not know yet"
@@ -34,7 +34,7 @@ def test_a_request_that_was_under_way_brings_nothing_out_of_order() -> None:
 
 
 def test_after_a_failure_its_record_comes_first() -> None:
-    lanes: Lanes[str] = Lanes()
+    lanes: OrderingGroups[str] = OrderingGroups()
     lanes.add(1, "a")
     lanes.fail(1, "a")
     assert lanes.accepts(1, ["a", "b"], 7)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import pytest
 
 from flo import FloError, UnauthorizedError, UnavailableError
-from flo._worker.acks import Desk, Key, Report
+from flo._worker.acks import Acknowledger, Key, Report
 from flo._worker.leases import Leases
 from flo.queue_types import MessageSeq
 from flo.wire.messages.outcomes import Outcome
@@ -16,7 +16,7 @@ LEASE_MS = 60
 DONE, HELD = Outcome.DONE, Outcome.HELD
 
 
-class FakeDesk(Desk):
+class FakeDesk(Acknowledger):
     """Keeps what is reported; `gate` lets it answer."""
 
     def __init__(self) -> None:

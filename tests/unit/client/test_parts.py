@@ -8,11 +8,11 @@ from typing import cast
 import pytest
 
 import flo
-from flo._rpc.call import Call, Era
+from flo._rpc.call import Call, CancellationScope
 from flo._rpc.deadlines import TICK_S, Deadlines
 from flo._rpc.sessions import WINDOW_MAX, Session, Sessions
 from flo._rpc.transport import EXPIRED, Reply
-from flo._util.concurrency_limit import Slots
+from flo._util.concurrency_limit import ConcurrencyLimiter
 from flo._util.tasks import TaskOwner
 from flo.exceptions import (
     OverloadedError,
@@ -94,7 +94,7 @@ class TestCall:
     def test_triple_stays_the_same_from_try_to_try(self) -> None:
         session = Session(9)
         earlier = session.begin()
-        call = Call(KvPut(b"n", b"k", b"v"), 0, 0.0, 5.0, Era(), is_write=True)
+        call = Call(KvPut(b"n", b"k", b"v"), 0, 0.0, 5.0, CancellationScope(), is_write=True)
         call.enter(session)
         first = call.context(5.0)
         session.end(earlier)
@@ -103,7 +103,7 @@ class TestCall:
         assert second[:3] == first[:3]
 
     def test_server_gets_a_little_less_time_than_is_left(self) -> None:
-        call = Call(KvPut(b"n", b"k", b"v"), 0, 0.0, 5.0, Era(), is_write=True)
+        call = Call(KvPut(b"n", b"k", b"v"), 0, 0.0, 5.0, CancellationScope(), is_write=True)
         assert call.context(5.0).deadline_ms == 4800
         assert call.context(0.1).deadline_ms == 90
         assert call.context(-1.0).deadline_ms == 1
@@ -111,7 +111,7 @@ class TestCall:
 
 class TestSlots:
     async def test_waiters_are_served_in_order(self) -> None:
-        slots = Slots(1)
+        slots = ConcurrencyLimiter(1)
         assert slots.take()
         assert not slots.take()
         order: list[int] = []
@@ -130,7 +130,7 @@ class TestSlots:
         assert slots.take()
 
     async def test_a_cancelled_waiter_loses_no_slot(self) -> None:
-        slots = Slots(1)
+        slots = ConcurrencyLimiter(1)
         slots.take()
         waiting = asyncio.create_task(slots.wait())
         handed_over = asyncio.create_task(slots.wait())

@@ -8,15 +8,15 @@ import pytest
 from cronsim import CronSim
 
 from cluster.engine.schedules import STRETCH_MS, decide, serve
-from cluster.engine.work import Work
+from cluster.engine.work import TaskContext
 from flo import ValidationError
 from flo.functions._store import cron as _slots
 from flo.functions._store.cron import Cron
 from flo.functions._store.schedules import (
     Memo,
-    Place,
     Schedule,
-    Stored,
+    ScheduleLocation,
+    StoredSchedule,
     changed,
     check_schedule,
     schedule_of,
@@ -157,13 +157,16 @@ class Served:
     """A schedule with its run, whose values go through their stored forms."""
 
     def __init__(self, rule="* * * * *", since_ms=NOON, **fields):
-        self.stored, self.memo = Stored(Schedule(rule, **fields), since_ms), Memo()
+        self.stored, self.memo = StoredSchedule(Schedule(rule, **fields), since_ms), Memo()
 
     def at(self, *times):
         """The slots that tasks at these times start, as minutes after noon."""
         started = []
         for now_ms in times:
-            stored, memo = Stored.decode(self.stored.encode()), Memo.decode(self.memo.encode())
+            stored, memo = (
+                StoredSchedule.decode(self.stored.encode()),
+                Memo.decode(self.memo.encode()),
+            )
             slot_ms, self.memo, self.wake_ms = decide(stored, memo, now_ms)
             assert now_ms < self.wake_ms <= now_ms + STRETCH_MS
             started += [] if slot_ms is None else [(slot_ms - NOON) / MINUTE]
@@ -204,19 +207,19 @@ def test_a_clock_that_goes_back_repeats_nothing():
 
 async def test_a_clock_that_is_set_right_during_a_task_does_not_silence_it(monkeypatch):
     async def read(_place):
-        return Stored(Schedule("* * * * *"), NOON), 1
+        return StoredSchedule(Schedule("* * * * *"), NOON), 1
 
     async def ask(_body, _slot):
         return SimpleNamespace(summary=SimpleNamespace(taken_ms=NOON))
 
-    monkeypatch.setattr(Place, "read", read)
+    monkeypatch.setattr(ScheduleLocation, "read", read)
     now_ms = iter([NOON + 60 * MINUTE, NOON]).__next__
     gateway = SimpleNamespace(namespace=b"default", home=lambda _: 0, ask=ask, now_ms=now_ms)
-    run = Place(gateway, b"tick").run
+    run = ScheduleLocation(gateway, b"tick").run
     task = SimpleNamespace(
         function=b"@schedule/tick", run=run, task=1, memo=b"", input=b"null", failures=0
     )
-    assert (await serve(Work(gateway, task, b"engine"))).amount == MINUTE
+    assert (await serve(TaskContext(gateway, task, b"engine"))).amount == MINUTE
 
 
 def test_a_clock_that_was_an_hour_ahead_loses_nothing():
@@ -254,7 +257,7 @@ def test_a_new_rule_keeps_a_due_slot_and_has_none_in_the_past():
     assert served.minutes(20, 21, 22) == [20, 22]
     served.change(33, "*/11 * * * *", input=b"1\n")
     assert served.minutes(33) == [33]
-    assert Stored.decode(served.stored.encode()).schedule.input == b"1\n"
+    assert StoredSchedule.decode(served.stored.encode()).schedule.input == b"1\n"
 
 
 def test_slots_of_a_pause_are_skipped():
@@ -267,9 +270,9 @@ def test_slots_of_a_pause_are_skipped():
 
 def test_an_operator_overrules_the_definition():
     running, paused = Schedule("@daily"), Schedule("@daily", paused=True)
-    held = Stored(running, 1, held=True)
+    held = StoredSchedule(running, 1, held=True)
     assert changed(changed(held, paused, 2), running, 3).paused
-    resumed = Stored(paused, 1).resume(2)
+    resumed = StoredSchedule(paused, 1).resume(2)
     assert changed(resumed, paused, 3) == resumed
     assert not resumed.paused
     assert changed(changed(resumed, running, 3), paused, 4).paused

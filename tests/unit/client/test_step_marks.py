@@ -13,8 +13,8 @@ from uuid import uuid4
 import pydantic
 import pytest
 
-from flo.functions._runtime.marking import TEXT_MAX, VALUES_MAX, is_same_code, mark_of_call
-from flo.functions._store.step_marks import PLAIN, Mark, Marks
+from flo.functions._runtime.fingerprints import TEXT_MAX, VALUES_MAX, is_same_code, mark_of_call
+from flo.functions._store.step_fingerprints import PLAIN, StepFingerprint, StepFingerprints
 from flo.functions.secret_types import NO_SECRETS
 from flo.wire.messages.run_memos import MARKS_BYTES_MAX, join_memo, split_memo
 from flo.wire.run_terms import STEPS_MAX
@@ -97,7 +97,7 @@ def test_arguments_that_differ():
 
 def test_the_stored_form_never_changes():
     given = mark(charge, "goods", 2.5, note={"a": [None, True, b"x"], "b": {3}, "c": Order(1)})
-    assert given == Mark(f"{__name__}:charge".encode(), b'\x05"N')
+    assert given == StepFingerprint(f"{__name__}:charge".encode(), b'\x05"N')
 
 
 def test_the_arguments_beside_a_connection_are_compared():
@@ -174,14 +174,17 @@ def test_code_may_move_but_not_be_replaced(monkeypatch):
 
 
 def test_the_marks_of_the_longest_run_fit_into_a_memo():
-    marks = Marks(b"")
+    marks = StepFingerprints(b"")
     for number in range(1, STEPS_MAX):
-        marks.put(number, Mark(b"m:%0200d" % number, b"abc"))
+        marks.put(number, StepFingerprint(b"m:%0200d" % number, b"abc"))
     assert len(marks.encode()) <= MARKS_BYTES_MAX
     data, rest = split_memo(join_memo(marks.encode(), b"\xc1rest"))
-    read = Marks(data)
+    read = StepFingerprints(data)
     assert (read.get(0), read.get(STEPS_MAX), rest) == (None, None, b"\xc1rest")
-    assert (read.get(1), read.get(9999)) == (Mark(b"m:%0200d" % 1, b"abc"), Mark(b"", b"abc"))
+    assert (read.get(1), read.get(9999)) == (
+        StepFingerprint(b"m:%0200d" % 1, b"abc"),
+        StepFingerprint(b"", b"abc"),
+    )
     read.put(0, PLAIN)
     assert read.get(0) == PLAIN
     assert split_memo(b'{"attempt": 1}') == (b"", b'{"attempt": 1}')

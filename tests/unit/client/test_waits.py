@@ -12,7 +12,7 @@ from flo import (
     StreamGroupReadOptions,
     StreamReadOptions,
 )
-from flo._rpc.call import Call, Era
+from flo._rpc.call import Call, CancellationScope
 from flo.wire.messages import core as base
 from flo.wire.messages.core import CancelWait
 from flo.wire.messages.group import GroupRead
@@ -39,7 +39,9 @@ async def there() -> AsyncIterator[Scripted]:
 
 
 def call_of(body: base.Body, *, timeout_s: float, wait_s: float = 0.0) -> Call:
-    return Call(body, 0, 100.0, timeout_s + wait_s, Era(), is_write=False, wait_s=wait_s)
+    return Call(
+        body, 0, 100.0, timeout_s + wait_s, CancellationScope(), is_write=False, wait_s=wait_s
+    )
 
 
 class TestTheTimeOfATry:

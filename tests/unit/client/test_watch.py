@@ -10,13 +10,13 @@ from flo import BadRequestError, ValidationError
 from flo._kv_watch import BUFFER_BYTES_MAX, START, Watch, places_after
 from flo.kv_types import KVChange
 from flo.wire.counters import COUNTER_MARK
-from flo.wire.messages.kv_watch import KvChange, KvChanges, KvPlace, KvWatch
+from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCursor
 from flo.wire.status import Ran, Reason
 
 if TYPE_CHECKING:
     from flo._rpc.caller import Caller
 
-V9 = KvPlace(9, 9, 0, None)
+V9 = KvWatchCursor(9, 9, 0, None)
 
 
 class Scripted:
@@ -54,7 +54,7 @@ def watch(scripted: Scripted, partitions: int = 1, *, mark: bool = False) -> Wat
     return started
 
 
-def told(*changes: KvChange, place: KvPlace = V9, lost: bool = False) -> KvChanges:
+def told(*changes: KvChange, place: KvWatchCursor = V9, lost: bool = False) -> KvChanges:
     return KvChanges(lost, place.listed is not None, place, changes)
 
 
@@ -74,13 +74,13 @@ async def test_a_slow_program_gets_the_last_state_of_each_key() -> None:
 
 
 async def test_a_position_is_reached_with_the_last_change_of_an_answer() -> None:
-    listing = KvPlace(3, 3, 0, b"a")
+    listing = KvWatchCursor(3, 3, 0, b"a")
     scripted = Scripted(
         [
             told(KvChange(b"a", 1, b""), place=listing),
             told(KvChange(b"b", 2, b""), KvChange(b"c", 9, b"")),
         ],
-        [told(place=KvPlace(4, 4, 0, None))],
+        [told(place=KvWatchCursor(4, 4, 0, None))],
     )
     started = watch(scripted, 2)
     await scripted.has_told_all.wait()
@@ -138,8 +138,8 @@ async def test_counters_are_numbers() -> None:
 
 def test_positions() -> None:
     assert places_after(None, 2) == [START, START]
-    assert places_after("7.-", 2) == [KvPlace(7, 7, 0, None), START]
-    assert places_after(7, 1) == [KvPlace(7, 7, 0, None)]
+    assert places_after("7.-", 2) == [KvWatchCursor(7, 7, 0, None), START]
+    assert places_after(7, 1) == [KvWatchCursor(7, 7, 0, None)]
 
 
 @pytest.mark.parametrize("after", ["7", "7.8.9", "7.x", "", "7.", -1, "7.٣", str(1 << 64) + ".1"])

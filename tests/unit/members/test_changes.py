@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cluster.control import changes, orders
+from cluster.control import changes, operator_commands
 from cluster.control.changes import ChangeRefused
 from cluster.control.document import CONTROL, NodeRecord, decode_document
 from flo.wire.messages import member as wire
@@ -13,7 +13,7 @@ from tests.unit.members.documents import founded, of_data
 
 
 def scene_of(document, *, away=(), old=(), level=14, elsewhere=()):
-    return orders.Scene(
+    return operator_commands.ClusterView(
         frozenset(document.nodes) - set(away),
         {number: each.voters for number, each in document.plan.items()},
         {node: 13 if node in old else 14 for node in document.nodes},
@@ -24,13 +24,13 @@ def scene_of(document, *, away=(), old=(), level=14, elsewhere=()):
 
 
 def carried_out(document, *order, **scene):
-    return orders.carry_out(document, MembersChange(*order), scene_of(document, **scene))
+    return operator_commands.carry_out(document, MembersChange(*order), scene_of(document, **scene))
 
 
 def notes_of(document, *order, **scene):
     after = carried_out(document, *order, **scene)
     return " ".join(
-        orders.notes(document, after, MembersChange(*order), scene_of(document, **scene))
+        operator_commands.notes(document, after, MembersChange(*order), scene_of(document, **scene))
     )
 
 

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from cluster.control import changes, orders
+from cluster.control import changes, operator_commands
 from cluster.control.changes import ChangeRefused
 from cluster.control.document import CONTROL, DRAINING, LEAVING, NodeRecord, decode_document
 from cluster.control.plan import planned
@@ -145,12 +145,12 @@ def test_draining_a_machine_does_not_cancel_the_removal_of_a_member(undo):
 
 def test_a_machine_is_drained_removed_renamed_and_zoned_as_a_whole():
     document = grown(founded("----"), 2)
-    scene = orders.Scene(
+    scene = operator_commands.ClusterView(
         frozenset(document.nodes), {at: e.voters for at, e in document.plan.items()}, {}, 18, 18
     )
 
     def states(kind, start=document):
-        after = orders.carry_out(start, wire.MembersChange(kind, 6), scene)
+        after = operator_commands.carry_out(start, wire.MembersChange(kind, 6), scene)
         return after, {at: each.state for at, each in after.nodes.items() if each.state != "active"}
 
     drained, found = states(wire.DRAIN_MACHINE)

@@ -5,11 +5,11 @@ from dataclasses import replace
 from random import Random
 
 from cluster import NodeConfig
-from cluster.assembly.core import Assembly
+from cluster.assembly.core import NodeAssembly
 from cluster.assembly.data import NodeData
-from cluster.control.devices import Devices
+from cluster.control.devices import NodeEnvironment
 from cluster.control.topology import Topology
-from cluster.gate.ask import Ask, Asker
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.membership.peer_handler import NodePeerHandler
 from flo.wire.messages.core import KvPut
 from flo.wire.routing import partition_of
@@ -29,7 +29,7 @@ class Stepped:
     def start(self, body, node=1):
         """The list that gets the answer."""
         answers = []
-        self.router_of(node).run(Ask(body, None, Asker()), answers.append)
+        self.router_of(node).run(ClientRequest(body, None, ProtocolLimits()), answers.append)
         return answers
 
     def until(self, done):
@@ -105,10 +105,10 @@ class Alone(Stepped):
         config = NodeConfig(directory, partition_count=1)
         self.clock, self.data, self._callbacks = _SlowClock(), NodeData(config), deque()
         executor, soon = InlineExecutor(), self._callbacks.append
-        devices = Devices(self.clock, Random(0), self, executor, executor, soon, soon)
+        devices = NodeEnvironment(self.clock, Random(0), self, executor, executor, soon, soon)
         topology = Topology(config, self.data.directory.founding)
         handler = NodePeerHandler(self.data.directory, topology, self.clock)
-        self.parts = Assembly(config, topology, self.data, devices, handler, on_failure=_fail)
+        self.parts = NodeAssembly(config, topology, self.data, devices, handler, on_failure=_fail)
         self.until(lambda: self.partition.group.is_ready)
 
     @property

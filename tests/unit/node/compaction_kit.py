@@ -7,7 +7,7 @@ from cluster.config.node import Limits
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
-from cluster.upkeep.checkpointing import Checkpointing
+from cluster.upkeep.checkpointing import CheckpointScheduler
 from cluster.upkeep.compaction import Compaction
 from tests.simulation.devices import StepExecutor
 from tests.simulation.world import World
@@ -53,7 +53,7 @@ class Keeper:
         self.replaced: list[int] = []
         self.reopen_error: Exception | None = None
         self.checkpoint_executor = StepExecutor()
-        self.checkpointing = Checkpointing(
+        self.checkpointing = CheckpointScheduler(
             self.node.partitions,
             self.checkpoints_of,
             clock=self.cluster.clock,

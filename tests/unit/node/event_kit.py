@@ -2,7 +2,7 @@
 
 from flo.wire.messages import engine
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine_terms import ENGINE, Listen, encode_listen
+from flo.wire.messages.engine_terms import ENGINE, EventWait, encode_listen
 from flo.wire.run_terms import StepKind, StepStatus
 from tests.unit.node.run_kit import NS
 
@@ -12,7 +12,7 @@ def take(runs, **fields):
 
 
 def event(name, *listen, ms=None):
-    output = encode_listen(Listen(*listen))
+    output = encode_listen(EventWait(*listen))
     return wire.NewStep(name, name, StepKind.EVENT, StepStatus.OPEN, output, ms)
 
 

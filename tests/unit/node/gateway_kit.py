@@ -9,10 +9,10 @@ from functools import partial
 from typing import NamedTuple, cast
 
 from cluster.config.node import Limits
-from cluster.doors.gateway import Gateway
 from cluster.gate.admission import Admission
-from cluster.gate.ask import Ask
+from cluster.gate.request import ClientRequest
 from cluster.primitives.operation import Answer, DoneCallback
+from cluster.protocols.gateway import Gateway
 from flo.wire.connection import encode_request
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER
 from flo.wire.messages.core import CallContext, KvGet, Value
@@ -29,11 +29,11 @@ class ScriptedRouter:
 
     def __init__(self, limits: Limits | None = None) -> None:
         self.admission = Admission(limits or Limits())
-        self.waiting: list[tuple[Ask, DoneCallback]] = []
-        self.answer: Callable[[Ask], Answer] | None = None
+        self.waiting: list[tuple[ClientRequest, DoneCallback]] = []
+        self.answer: Callable[[ClientRequest], Answer] | None = None
         self.seen = 0
 
-    def run(self, ask: Ask, done: DoneCallback) -> None:
+    def run(self, ask: ClientRequest, done: DoneCallback) -> None:
         self.seen += 1
         if self.answer is not None:
             done(self.answer(ask))
@@ -47,7 +47,7 @@ class ScriptedRouter:
             done(echo(ask))
 
 
-def echo(ask: Ask) -> Answer:
+def echo(ask: ClientRequest) -> Answer:
     return Value(1, cast("KvGet", ask.body).key)
 
 

@@ -4,17 +4,17 @@ from collections.abc import Iterable, Sequence
 from random import Random
 
 from cluster.config.node import Limits, NodeConfig
-from cluster.control.founding import FoundingConfig
+from cluster.control.bootstrap_config import BootstrapConfig
 from cluster.control.topology import Topology
 from cluster.gate.admission import Admission
 from cluster.partition.reads import CallWaiter, Waiter
-from cluster.partition.waiting import Waiting
+from cluster.partition.waiting import BlockedCalls
 from cluster.peers.packing import array_header, pack_message, unpack_messages
 from cluster.raft.membership import Membership
 from cluster.raft.types import GroupConfig, NodeId
 from cluster.routing.calls import Outcome
 from cluster.routing.dispatch import Dispatcher
-from cluster.routing.forwarding import Forwarding
+from cluster.routing.forwarding import CallForwarder
 from cluster.state.commands import Command
 from flo.wire.messages.core import CallContext
 from flo.wire.status import Ran, Reason, Refusal
@@ -146,7 +146,7 @@ class FakePartition:
         self.partition_id = partition_id
         self.group = FakeGroup(node_id, replicas)
         self.transactions = FakeTransactions()
-        self.waiting = Waiting(10)
+        self.waiting = BlockedCalls(10)
         self.broken: str | None = None
         self.disk_full = self.leads_long_work = False
         self.log_full = False
@@ -225,7 +225,7 @@ class Calls:
             for number, nodes in enumerate(replicas)
             if 1 in nodes
         }
-        self.forwarding = Forwarding(
+        self.forwarding = CallForwarder(
             self.network, self.fakes, flush_soon=nothing, request_turn=self.turns.append
         )
         self.dispatcher = Dispatcher(
@@ -309,9 +309,9 @@ class Said:
 
 def founding_of(
     replicas: tuple[tuple[NodeId, ...], ...], node_ids: Iterable[NodeId]
-) -> FoundingConfig:
+) -> BootstrapConfig:
     """A founding configuration with these replicas, as no cluster would place them."""
-    return FoundingConfig(
+    return BootstrapConfig(
         cluster_id="0" * 32,
         cluster_name="small",
         zones=dict.fromkeys(node_ids, ""),

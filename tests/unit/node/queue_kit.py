@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cluster.doors.flo_door import V1
-from cluster.gate.ask import Ask
+from cluster.gate.request import ClientRequest
+from cluster.protocols.flo_handler import V1
 from flo.wire.messages.queue import (
     Enqueued,
     QueueBody,
@@ -89,7 +89,7 @@ def write_while(
         hinder(True)
 
     node = cluster.nodes[at]
-    node.router.run(Ask(body, None, V1), answered)
+    node.router.run(ClientRequest(body, None, V1), answered)
     while not answers:
         node.callbacks.popleft()()
     hinder(False)

@@ -3,8 +3,8 @@
 from collections import deque
 from dataclasses import replace
 
-from cluster.doors.flo_door import V2
-from cluster.gate.ask import Ask
+from cluster.gate.request import ClientRequest
+from cluster.protocols.flo_handler import V2
 from flo.wire.messages.queue import QueueDequeue, QueueEnqueue, QueueMessages
 from tests.simulation.node import RARE_THINGS, WAL
 from tests.simulation.world import World, unpacked
@@ -81,7 +81,9 @@ class Net:
     def start(self, node, body, context=None):
         """The list that gets the answer, and the call if it may block."""
         answers = []
-        return answers, self.nodes[node].router.run(Ask(body, context, V2), answers.append)
+        return answers, self.nodes[node].router.run(
+            ClientRequest(body, context, V2), answers.append
+        )
 
     def answer(self, answers, within_s=5.2):
         for _ in range(round(within_s / STEP_S)):

@@ -3,12 +3,12 @@
 from random import Random
 
 from cluster.config.node import NodeConfig
-from cluster.doors.door import Replied
-from cluster.doors.resp.client import Server
-from cluster.doors.resp.door import RespDoor
 from cluster.gate.callers import Origin
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from cluster.primitives.redis.replies import bulks
+from cluster.protocols.handler import DirectReply
+from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.handler import RespHandler
 from flo.wire.resp import decode_reply
 from tests.unit.state.redis_bench import words_of
 
@@ -18,10 +18,10 @@ class Connection:
 
     def __init__(self, cluster, node=1):
         self.cluster, self.router = cluster, cluster.nodes[node].router
-        self.caller = Gate().enter("resp", Origin("127.0.0.1"))
+        self.caller = AccessGate().enter("resp", Origin("127.0.0.1"))
         server = Server(NodeConfig("unused", partition_count=4), cluster.clock, Random(0))
         server.cursors = cluster.nodes[node].parts.cursors
-        self.door = RespDoor(server, self.router, self)
+        self.door = RespHandler(server, self.router, self)
         self.replies, self.call, self.is_gone = [], None, False
 
     def has_room(self, nbytes):
@@ -43,7 +43,7 @@ class Connection:
 
     def _run(self, data):
         for item in self.door.receive(data):
-            if isinstance(item, Replied):
+            if isinstance(item, DirectReply):
                 self._note(item.answer)
             else:
                 self.call = self.router.run(item, lambda answer, item=item: self._end(item, answer))

@@ -72,7 +72,7 @@ class Runs:
         return body.run
 
     def taking(self, name=b"f", slot=1, version=None, **fields):
-        return wire.RunTake(NS, slot, (wire.Served(name, version),), b"w", **fields)
+        return wire.RunTake(NS, slot, (wire.ServedFunction(name, version),), b"w", **fields)
 
     def take(self, *args, **fields):
         return self.ask(self.taking(*args, **fields)).tasks

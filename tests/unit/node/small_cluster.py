@@ -8,20 +8,20 @@ from functools import partial
 from random import Random
 from typing import ParamSpec, TypeVar
 
-from cluster.assembly.core import Assembly
+from cluster.assembly.core import NodeAssembly
 from cluster.config.node import Limits, NodeConfig
-from cluster.control.devices import Devices
+from cluster.control.devices import NodeEnvironment
 from cluster.control.topology import Topology
-from cluster.doors.flo_door import V1, V2
-from cluster.gate.ask import Ask
+from cluster.gate.request import ClientRequest
 from cluster.levels import MACHINES, NEWEST, encode_level
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.partition.replica import Replica
 from cluster.primitives.operation import Answer
 from cluster.primitives.table import new_machine
+from cluster.protocols.flo_handler import V1, V2
 from cluster.raft.types import NodeId
 from cluster.routing.node_calls import CALL, CALL_ANSWER
-from cluster.services.relay import Blocked
+from cluster.services.relay import BlockingRequest
 from cluster.state.checksum import seal
 from cluster.state.machine import LEVEL_KEY
 from cluster.state.store import Table
@@ -55,7 +55,7 @@ class Answers:
     """What the router answered to one request."""
 
     given: list[Answer] = field(default_factory=list[Answer])
-    call: Blocked | None = None
+    call: BlockingRequest | None = None
     """Set when it may wait."""
 
     @property
@@ -129,7 +129,7 @@ class SmallNode:
         )
         data = SmallData(cluster, node_id)
         self.storage, self.wal, self.stores = data.storage, data.wal, data.stores
-        devices = Devices(
+        devices = NodeEnvironment(
             cluster.clock,
             Random(node_id),
             self,
@@ -141,7 +141,7 @@ class SmallNode:
         )
         topology = Topology(config, data.directory.founding)
         handler = NodePeerHandler(data.directory, topology, cluster.clock)
-        parts = Assembly(config, topology, data, devices, handler, on_failure=_fail)
+        parts = NodeAssembly(config, topology, data, devices, handler, on_failure=_fail)
         self.partitions, self.turns, self.storing = parts.partitions, parts.turns, parts.storing
         self.forwarding, self.dispatcher = parts.forwarding, parts.dispatcher
         self.parts, self.postman, self.calls = parts, parts.postman, handler.calls
@@ -229,7 +229,7 @@ class SmallCluster:
         self, body: Body, *, revision: int = 1, node: NodeId = 1, context: CallContext | None = None
     ) -> Answers:
         answers = Answers()
-        ask = Ask(body, context, V1 if revision == 1 else V2)
+        ask = ClientRequest(body, context, V1 if revision == 1 else V2)
         answers.call = self.nodes[node].router.run(ask, answers.given.append)
         return answers
 

@@ -6,9 +6,9 @@ from contextlib import asynccontextmanager
 from typing import TypeVar
 
 from cluster.config.node import Limits
-from cluster.doors.door import Door
-from cluster.doors.flo_door import FloDoor
-from cluster.doors.gateway import Gateway
+from cluster.protocols.flo_handler import FloHandler
+from cluster.protocols.gateway import Gateway
+from cluster.protocols.handler import ProtocolHandler
 from tests.unit.node.small_cluster import SmallCluster
 
 T = TypeVar("T")
@@ -40,7 +40,7 @@ async def small_client(
     cluster: SmallCluster,
     *,
     limits: Limits | None = None,
-    new_door: Callable[[Limits], Door] = FloDoor,
+    new_door: Callable[[Limits], ProtocolHandler] = FloHandler,
 ) -> AsyncGenerator[SmallClient]:
     loop = asyncio.get_running_loop()
     gateway = Gateway(cluster.nodes[1].router, limits or Limits(), loop, new_door=new_door)

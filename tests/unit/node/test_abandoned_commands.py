@@ -10,16 +10,16 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.config.node import Limits, NodeConfig
-from cluster.doors.client_connection import ClientConnection
-from cluster.doors.gateway import Gateway
-from cluster.doors.intake import Intake
-from cluster.doors.resp.client import Server
-from cluster.doors.resp.door import RespDoor
-from cluster.doors.resp.in_flight import InFlight
-from cluster.doors.resp.pool import Pool
-from cluster.monitor.hold_ups import HoldUpWatch
+from cluster.monitor.slow_commands import SlowCommandWatch
 from cluster.primitives.redis.replies import bulks
 from cluster.primitives.redis.running import ENTRY_WORK_MAX, homes
+from cluster.protocols.client_connection import ClientConnection
+from cluster.protocols.gateway import Gateway
+from cluster.protocols.request_scheduler import RequestScheduler
+from cluster.protocols.resp.batcher import CommandBatcher
+from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.handler import RespHandler
+from cluster.protocols.resp.in_flight import InFlight
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.redis import DATABASES
 from tests.support.resting import rest_everywhere
@@ -87,11 +87,13 @@ class Scene:
         node, clock = self.cluster.nodes[number], self.cluster.clock
         loop = SimpleNamespace(call_soon=node.callbacks.append, time=clock.monotonic)
         in_flight = InFlight(node.dispatcher)
-        self.watch = HoldUpWatch(in_flight)
+        self.watch = SlowCommandWatch(in_flight)
         server = Server(NodeConfig("unused", partition_count=4), clock, Random(0))
-        door = partial(RespDoor, server, Pool(node.router, loop.call_soon, in_flight))
+        door = partial(RespHandler, server, CommandBatcher(node.router, loop.call_soon, in_flight))
         self.gateway = Gateway(node.router, Limits(), loop, serial_doors={"resp": door})
-        self.gateway.intake = Intake(loop, bytes_max=1 << 30, stall_s=30.0, clock=loop.time)
+        self.gateway.intake = RequestScheduler(
+            loop, bytes_max=1 << 30, stall_s=30.0, clock=loop.time
+        )
         self.ask = Connection(self.cluster, number)
         self.ask("SET n 0")
 

@@ -6,8 +6,8 @@ import json
 import pytest
 
 from cluster.config.node import ConfigError, Limits, NodeConfig
-from cluster.doors.door import Received
-from cluster.doors.flo_door import FloDoor
+from cluster.protocols.flo_handler import FloHandler
+from cluster.protocols.handler import ReceivedRequest
 from flo.wire import OP_OF_REQUEST, Body, CallContext, ClientConnection, Status, encode_request
 from flo.wire.codec.payload import Payload, join_payload
 from flo.wire.fields import Reader, b16, u32
@@ -21,7 +21,7 @@ from flo.wire.messages.action import (
     Awaited,
     Invoked,
 )
-from flo.wire.messages.run import RunTake, Served
+from flo.wire.messages.run import RunTake, ServedFunction
 from flo.wire.runs.action_tasks import AWAIT_V1
 from tests.unit.node.action_kit import HOMES, NS, A, Actions
 from tests.unit.node.gateway_kit import until
@@ -35,10 +35,10 @@ def frame_of(body: Body, revision: int = 1, context: CallContext | None = None) 
     return encode_request(revision, 1, OP_OF_REQUEST[type(body)], body, context)
 
 
-def exchange(node: Actions, frame: bytes, door: FloDoor | None = None) -> tuple[int, bytes]:
+def exchange(node: Actions, frame: bytes, door: FloHandler | None = None) -> tuple[int, bytes]:
     """Status and data of the answer."""
-    (item,) = (door or FloDoor(Limits())).receive(frame)
-    assert isinstance(item, Received)
+    (item,) = (door or FloHandler(Limits())).receive(frame)
+    assert isinstance(item, ReceivedRequest)
     answer = item.encode(node.run(item.body))
     return RESPONSE_HEADER.unpack_from(answer)[5], answer[HEADER_BYTES:]
 
@@ -90,7 +90,7 @@ def test_the_setting_concerns_official_v1_workers(
 ) -> None:
     node = Actions()
     node.invoke()
-    door = FloDoor(Limits(), v1_assignment=setting)
+    door = FloHandler(Limits(), v1_assignment=setting)
     assert after_the_attempt(exchange(node, frame_of(AWAIT, revision, context), door)[1]) == tail
 
 
@@ -101,7 +101,7 @@ def test_the_setting_has_two_values() -> None:
 
 @pytest.mark.parametrize("data", [b"", b'{"n":1}'])
 def test_flo_js_is_known_by_its_invocation(data: bytes) -> None:
-    node, door = Actions(), FloDoor(Limits())
+    node, door = Actions(), FloHandler(Limits())
     payload = join_payload(Payload(NS, A, b"\x0a" + bytes(10) + data))
     _, run = exchange(node, request_frame(1, 1, 0x301, payload), door)
     assert after_the_attempt(exchange(node, frame_of(AWAIT), door)[1]) == data
@@ -134,7 +134,9 @@ def test_results_longer_than_their_length_field_or_a_frame() -> None:
     assert node.status(too_long).status == 3
 
 
-@pytest.mark.parametrize("body", [AWAIT._replace(wait_ms=0), RunTake(NS, 1, (Served(A),), b"w")])
+@pytest.mark.parametrize(
+    "body", [AWAIT._replace(wait_ms=0), RunTake(NS, 1, (ServedFunction(A),), b"w")]
+)
 async def test_a_task_for_a_client_that_has_gone_is_released(body: Body) -> None:
     node = Actions()
     run = node.invoke()

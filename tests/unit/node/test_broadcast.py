@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from cluster.control.devices import Devices
+from cluster.control.devices import NodeEnvironment
 from cluster.levels import SCRIPTS
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.timing import Timing
@@ -30,7 +30,7 @@ class Node:
         self.broadcast = Broadcast(clock, self.timing)
         self.sent, self.callbacks, self.served, self.is_full = deque(), deque(), [], False
         later = self.callbacks.append
-        self.broadcast.devices = Devices(clock, Random(0), self, None, None, later, later)
+        self.broadcast.devices = NodeEnvironment(clock, Random(0), self, None, None, later, later)
         self.broadcast.serve = self.serve
 
     def serve(self, question):

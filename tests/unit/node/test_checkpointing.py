@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.config.node import Limits
-from cluster.partition.applying import Applying
+from cluster.partition.applying import EntryApplier
 from cluster.partition.progress import Progress
 from cluster.state.commands import encode_entry
 from cluster.state.errors import CorruptState
@@ -217,7 +217,7 @@ def test_a_replay_lasts_until_the_log_of_the_start_is_applied(keeper):
     told = []
     hints = SimpleNamespace(note=lambda *_: None, note_replay=lambda is_on: told.append(is_on))
     partition.replica.progress = Progress(hints)
-    partition.applying = Applying(
+    partition.applying = EntryApplier(
         0,
         group=partition.group,
         log=log,

@@ -7,12 +7,12 @@ import pytest
 
 from cluster.config.node import NodeConfig
 from cluster.control import changes
-from cluster.control.document import Document, NodeRecord
-from cluster.control.founding import FoundingParameters, found_cluster
+from cluster.control.bootstrap_config import BootstrapParameters, found_cluster
+from cluster.control.document import MembershipDocument, NodeRecord
 from cluster.control.topology import Topology
 from cluster.findings import Finding
 from cluster.levels import NEWEST, release_of
-from cluster.monitor.event_log import Chronicle, Look
+from cluster.monitor.event_log import EventLogger, ReplicaSample
 from cluster.raft.configuration import Configuration, ReplicaId
 from cluster.raft.messages import MalformedMessageError
 from cluster.upkeep.reports import REPORT, Reports
@@ -20,7 +20,7 @@ from cluster.util.addresses import parse_members
 from tests.unit.node.kit import ManualClock
 
 MEMBERS = parse_members("1=a:1,2=b:1,3=c:1")
-FOUNDING = found_cluster(FoundingParameters(MEMBERS, replication=3, partition_count=4))
+FOUNDING = found_cluster(BootstrapParameters(MEMBERS, replication=3, partition_count=4))
 
 
 class Observed:
@@ -32,10 +32,10 @@ class Observed:
         self.clock = ManualClock()
         self.reports = Reports(self.clock)
         self.links: set[int] = set()
-        self.looks = [Look(number, 0, 0) for number in range(4)]
+        self.looks = [ReplicaSample(number, 0, 0) for number in range(4)]
         self.findings: list[Finding] = []
         self.topology = Topology(NodeConfig("x", node_id=1, members=MEMBERS), FOUNDING)
-        self.chronicle = Chronicle(
+        self.chronicle = EventLogger(
             topology=self.topology,
             look=lambda: self.looks,
             reports=self.reports,
@@ -101,7 +101,12 @@ def test_elections_are_told_with_their_reason(caplog: pytest.LogCaptureFixture) 
 
 def test_partitions_with_different_news_have_lines_of_their_own(caplog) -> None:
     node = Observed(caplog)
-    node.looks = [Look(0, 2, 1), Look(1, 1, 1), Look(2, 2, 1, level=6), Look(3, 0, 0)]
+    node.looks = [
+        ReplicaSample(0, 2, 1),
+        ReplicaSample(1, 1, 1),
+        ReplicaSample(2, 2, 1, level=6),
+        ReplicaSample(3, 0, 0),
+    ]
     assert node.said() == [
         "partitions 0 and 2: led by node 2",
         "partition 1: led by this node (there was no leader)",
@@ -145,7 +150,7 @@ def test_copies_are_told_from_their_beginning_to_their_deletion(caplog) -> None:
     node = Observed(caplog)
     node.looks = []
     assert node.said() == ["partitions 0-3: the replica on this node is deleted"]
-    new = Look(0, 2, 1, level=3, learning=True, entries=10, entries_wanted=40)
+    new = ReplicaSample(0, 2, 1, level=3, learning=True, entries=10, entries_wanted=40)
     node.looks = [new, new._replace(partition=1, snapshot_bytes=5, snapshot_size=9)]
     assert node.said() == ["partitions 0 and 1: this node gets a copy"]
     assert node.said() == []
@@ -153,7 +158,7 @@ def test_copies_are_told_from_their_beginning_to_their_deletion(caplog) -> None:
     progress = "being copied, 20 of 80 log entries, 5 of 9 bytes of snapshots"
     assert node.said(10) == [f"partitions 0 and 1: {progress}"]
     # The third one has begun and ended since the last look.
-    node.looks.append(Look(2, 2, 1))
+    node.looks.append(ReplicaSample(2, 2, 1))
     node.change(learning=False, level=14)
     assert node.said() == [
         "partitions 0, 1 and 2: the copy on this node has caught up",
@@ -166,7 +171,7 @@ def test_changes_of_members_are_told_until_the_plan_is_reached(caplog) -> None:
     node = Observed(caplog)
     topology = node.topology
 
-    def adopted(document: Document) -> list[str]:
+    def adopted(document: MembershipDocument) -> list[str]:
         caplog.clear()
         topology.adopt(document._replace(version=topology.document.version + 1))
         return list(caplog.messages)

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from cluster.partition.stamps import Stamps
+from cluster.partition.timestamps import LeaderTimestamps
 from cluster.raft.types import NodeId
 from cluster.upkeep.clocks import ClockWatch, PeerClocks, TimeAhead
 from tests.unit.node.kit import ManualClock
@@ -21,7 +21,7 @@ class Group:
 class TimedPartition:
     """What the watch sees of a partition."""
 
-    stamps: Stamps
+    stamps: LeaderTimestamps
     group: Group = field(default_factory=Group)
 
 
@@ -30,7 +30,7 @@ class Watched:
 
     def __init__(self, leader: NodeId) -> None:
         self.clock = ManualClock()
-        self.partition = TimedPartition(Stamps(self.clock), Group(leader))
+        self.partition = TimedPartition(LeaderTimestamps(self.clock), Group(leader))
         self.peers = PeerClocks(self.clock)
         self.watch = ClockWatch(1, {0: self.partition}, self.clock, self.peers)
         self.partition.stamps.follow(self.clock.wall_now_ms)
@@ -67,7 +67,7 @@ def test_a_follower_names_the_leader_and_keeps_the_name() -> None:
 
 def test_what_was_before_the_start_has_no_name_until_a_clock_is_seen_to_be_wrong() -> None:
     clock = ManualClock()
-    partition = TimedPartition(Stamps(clock), Group(2))
+    partition = TimedPartition(LeaderTimestamps(clock), Group(2))
     peers = PeerClocks(clock)
     watch = ClockWatch(1, {0: partition}, clock, peers)
     partition.stamps.follow(clock.wall_now_ms + HOUR_MS)

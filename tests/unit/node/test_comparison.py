@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from cluster.comparison.ranges import END, Range, RangeDigest, digest_steps
-from cluster.comparison.tally import Tally
+from cluster.comparison.tally import DigestTally
 from cluster.primitives.kv import keyspace
 from cluster.state.checksum import seal
 from cluster.state.overlay import Overlay
@@ -27,7 +27,7 @@ ANSWERS = {
 def tally_of(*ranges, voters=None):
     """Each range has a letter for each node."""
     nodes = range(1, len(ranges[0]) + 1)
-    tally = Tally(nodes, voters or nodes)
+    tally = DigestTally(nodes, voters or nodes)
     for letters in ranges:
         tally.count({node: ANSWERS[letters[node - 1]] for node in tally.agreeing})
     return tally

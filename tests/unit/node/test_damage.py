@@ -8,9 +8,9 @@ import pytest
 from cluster.assembly.recoverability import others_of
 from cluster.config.node import NodeConfig
 from cluster.control import changes
+from cluster.control.bootstrap_config import BootstrapParameters, found_cluster
 from cluster.control.directory_files import MEMBERS_FILE, read_members
 from cluster.control.document import CONTROL, NodeRecord, Placement, founding_document
-from cluster.control.founding import FoundingParameters, found_cluster
 from cluster.storage.sealed_files import write_sealed
 from cluster.upkeep.damage import RepairAdvice
 from cluster.util.addresses import parse_members
@@ -47,7 +47,7 @@ def test_damaged_state_alone_is_rebuilt_by_the_node_itself_first() -> None:
 
 def _grown(data_dir: Path, count: int) -> None:
     """Stores the members of a cluster that node 1 has founded alone."""
-    document = founding_document(found_cluster(FoundingParameters(parse_members("1=n1:1"), 1, 2)))
+    document = founding_document(found_cluster(BootstrapParameters(parse_members("1=n1:1"), 1, 2)))
     document = changes.set_address(document, 1, "n1:1")
     for node in range(2, count + 1):
         document = changes.join(document, NodeRecord(address=f"n{node}:1", incarnation=str(node)))

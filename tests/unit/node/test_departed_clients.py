@@ -7,13 +7,13 @@ from typing import cast
 import pytest
 
 from cluster.config.node import Limits
-from cluster.doors.client_connection import ClientConnection
-from cluster.doors.gateway import Gateway
-from cluster.doors.presence import SILENCE_MAX_S
 from cluster.gate.admission import Admission
-from cluster.gate.ask import Ask
 from cluster.gate.refusals import STOPPING
+from cluster.gate.request import ClientRequest
 from cluster.primitives.operation import Answer, DoneCallback
+from cluster.protocols.client_connection import ClientConnection
+from cluster.protocols.gateway import Gateway
+from cluster.protocols.liveness import SILENCE_MAX_S
 from cluster.routing.calls import Call
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import Body, CallContext, Ping, Pong
@@ -66,7 +66,7 @@ class Takers:
         self.settled: list[Body] = []
         self.stopped = 0
 
-    def run(self, ask: Ask, done: DoneCallback) -> Call | None:
+    def run(self, ask: ClientRequest, done: DoneCallback) -> Call | None:
         if isinstance(ask.body, QueueSettle | GroupSettle):
             self.settled.append(ask.body)
             done(Settled())

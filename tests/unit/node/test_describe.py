@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.assembly.status import NodeDescription
 from cluster.config.node import NodeConfig
-from cluster.control.founding import FoundingParameters, found_cluster
+from cluster.control.bootstrap_config import BootstrapParameters, found_cluster
 from cluster.control.topology import Topology
 from cluster.upkeep.clocks import ClockWatch, PeerClocks
 from cluster.upkeep.reports import Reports
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 MEMBERS = parse_members("1=a:1@west,2=b:1@east,3=c:1@north")
-FOUNDING = found_cluster(FoundingParameters(MEMBERS, replication=3, partition_count=2))
+FOUNDING = found_cluster(BootstrapParameters(MEMBERS, replication=3, partition_count=2))
 
 
 class Described:

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cluster import levels
-from cluster.primitives.runs import inputs, listens, posts
+from cluster.primitives.runs import event_listeners, inputs, posts
 from cluster.primitives.runs.delivery import to_posts
 from cluster.primitives.runs.system import needs_engine
 from cluster.primitives.table import level_of
@@ -97,7 +97,7 @@ def test_a_name_goes_with_its_run(runs):
     runs.rule(b"w", wire.Settings(keep_ms=1000), engine=True)
     start = runs.starting(b"w", labels=(mark(NAME_MARK, "order-7"),))
     key, home = name_key(b'"order-7"'), partition_of(NS, b'"order-7"', 4)
-    absent, write = (wire.Expected(key, 0),), (engine.SystemChange(key, start.run),)
+    absent, write = (wire.ExpectedVersion(key, 0),), (engine.SystemChange(key, start.run),)
     commit = engine.SystemCommit(NS, home, absent, write, (start,))
     runs.ask(commit)
     assert runs.ask(commit).reason == Reason.CAS_MISMATCH
@@ -125,7 +125,7 @@ def test_a_wait_hears_only_a_later_record_with_its_value_and_only_once(runs):
         for value, at in ((b"7", b"05"), (b"8", b"06"), (b"7", b"07"), (b"7", b"08"))
     ]
     assert listeners(runs, *matches) == (((2, task.run, 0),), False)
-    hear = engine.RunHear(NS, task.run, 0, b"07", b"first")
+    hear = engine.RunDeliverEvent(NS, task.run, 0, b"07", b"first")
     tries = (hear._replace(position=b"05"), hear, hear._replace(data=b"second"))
     assert [runs.ask(each).changed for each in tries] == [False, True, False]
     runs.advance(1)
@@ -141,11 +141,14 @@ def test_an_event_cancels_the_runs_with_its_value(runs):
     assert len(runs.take(limit=3)) == 3, "a mark asks nothing of workers"
     assert listeners(runs, (b"stop", b"id", b'"a"', b"05")).listeners == ()
     assert listeners(runs, (b"stop", b"id", b'"a"', b"06")).listeners == ((0, run, None),)
-    assert runs.ask(engine.RunHear(NS, run, None, b"06", b"why")) == (True, RunState.CANCELLED)
+    assert runs.ask(engine.RunDeliverEvent(NS, run, None, b"06", b"why")) == (
+        True,
+        RunState.CANCELLED,
+    )
 
 
 def test_a_page_of_listeners_ends_when_their_cancels_have_many_waits_to_cut(runs, monkeypatch):
-    monkeypatch.setattr(listens, "CUTS_MAX", 5)
+    monkeypatch.setattr(event_listeners, "CUTS_MAX", 5)
     runs.rule(cancel_on=(CancelOn(b"stop"),))
     for _ in range(3):
         runs.report(runs.held(), steps=(receive(b"m"),) * 3)
@@ -177,7 +180,7 @@ def test_cancels_that_an_entry_has_no_room_for_come_by_post(runs, monkeypatch):
     runs.rule(cancel_on=(CancelOn(b"stop"),))
     started = [runs.start() for _ in range(8)]
     monkeypatch.setattr(posts, "ENTRY_ROOM", 4096)
-    cancels = tuple(engine.RunHear(NS, run, None, b"01", b"why") for run in started)
+    cancels = tuple(engine.RunDeliverEvent(NS, run, None, b"01", b"why") for run in started)
     runs.ask(engine.SystemCommit(NS, 1, posts=cancels))
     runs.advance(1)
     assert runs.partition(1).look(lambda txn: txn.get(Table.META, b"in\x00\x01")), "no delivery"

@@ -12,9 +12,9 @@ from cluster.config.access import TlsConfig
 from cluster.config.node import NodeConfig
 from cluster.engine import main
 from cluster.engine.host import child
-from cluster.engine.host.assignments import Duty
+from cluster.engine.host.assignments import PartitionAssignment
 from cluster.engine.host.supervisor import EngineState, Supervisor
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from flo import ConnectionFailedError
 from flo.wire.messages import engine
 from flo.wire.messages.deliveries import report
@@ -42,7 +42,7 @@ class Life:
 
 class Watch:
     def __init__(self):
-        self.now, self.duty, self.lives, self.told = 100.0, Duty((1,)), [], []
+        self.now, self.duty, self.lives, self.told = 100.0, PartitionAssignment((1,)), [], []
         self.supervisor = Supervisor(lambda: self.duty, self.launch, self, self.told.append)
 
     def monotonic(self):
@@ -63,9 +63,11 @@ def test_it_starts_when_needed_and_hears_each_duty_once():
     watch = Watch()
     watch.duty = None
     assert (watch.run(5), watch.lives) == (EngineState(), [])
-    for watch.duty in (Duty((1,)), Duty((1, 2), (2,))):
+    for watch.duty in (PartitionAssignment((1,)), PartitionAssignment((1, 2), (2,))):
         watch.run(1)
-    assert [each.duties for each in watch.lives] == [[Duty((1,)), Duty((1, 2), (2,))]]
+    assert [each.duties for each in watch.lives] == [
+        [PartitionAssignment((1,)), PartitionAssignment((1, 2), (2,))]
+    ]
     assert watch.told == [EngineState("starting"), EngineState("up")]
 
 
@@ -115,10 +117,10 @@ async def test_a_child_waits_for_a_node_that_stands_still_but_not_for_one_that_r
 
 async def test_a_child_that_cannot_be_started_has_ended(monkeypatch, tmp_path):
     monkeypatch.setattr(sys, "executable", str(tmp_path / "gone"))
-    access = SimpleNamespace(gate=Gate(), holds=[])
+    access = SimpleNamespace(gate=AccessGate(), holds=[])
     site = SimpleNamespace(config=NodeConfig("data"), access=access, worker="w", folder=tmp_path)
     life = child.ChildEngine(site)
-    life.assign(Duty((1,)))
+    life.assign(PartitionAssignment((1,)))
     await life.stop()
     assert life.ending().startswith("could not be started: [Errno 2]")
 

@@ -4,7 +4,7 @@ import pytest
 
 from flo import FloError
 from flo.functions._store.events import CURSOR
-from flo.functions._store.followers import Followed
+from flo.functions._store.followers import FollowerEntry
 from flo.wire.messages import engine
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import ENGINE, system_key
@@ -62,7 +62,7 @@ async def test_keys_follow_their_homes_and_every_partition_gets_the_slowest_curs
     cursors = [other.ask(engine.SystemRead(NS, slot, cursor)).rows[0].value for slot in range(4)]
     assert cursors == [b"04"] * 4
     assert order[-8:] == [(Kind.SYSTEM, NS)] * 4 + [(Kind.SYSTEM, ENGINE)] * 4
-    assert other.ask(engine.SystemRead(ENGINE, 3, Followed(NS).key)).rows
+    assert other.ask(engine.SystemRead(ENGINE, 3, FollowerEntry(NS).key)).rows
 
 
 async def test_an_export_goes_on_after_any_line(runs):

@@ -13,56 +13,56 @@ from cluster.control import document
 from cluster.control.progress import needed_zones
 from cluster.findings import TABLE, find, listed, moves
 from cluster.findings.cluster_view import (
-    Affected,
-    Busy,
-    Known,
+    AffectedObject,
+    BusyPartition,
+    ClusterView,
     Node,
+    NodeHealth,
     Partition,
+    RepeatedSnapshots,
     Replica,
-    Restarting,
-    Stalled,
-    Vitals,
+    StalledSnapshot,
     vitals_of,
 )
-from cluster.findings.moves import Crowded, Move, NeededZone, Plan, plan_of
+from cluster.findings.moves import Move, NeededZone, Plan, ZoneConflict, plan_of
 from flo.cli import main
 from tests.unit.node.kit import founding_of
 
 THREE = (Replica(1), Replica(2), Replica(3))
 NODES = (Node(1, version="0.4.0 (commit a)"), Node(2, version="0.4.0 (commit b)"), Node(3))
-WELL = Known(NODES, [Partition(0, 1, THREE), Partition(1, 2, THREE)])
+WELL = ClusterView(NODES, [Partition(0, 1, THREE), Partition(1, 2, THREE)])
 
 
-def _nodes(**changes: object) -> Known:
+def _nodes(**changes: object) -> ClusterView:
     """A cluster whose node 3 differs."""
     return WELL._replace(nodes=(*NODES[:2], Node(3)._replace(**changes)))
 
 
-def _affected(*by_node: list[Affected]) -> Known:
-    told = [vitals_of(Vitals(affected=tuple(each)).document()) for each in by_node]
+def _affected(*by_node: list[AffectedObject]) -> ClusterView:
+    told = [vitals_of(NodeHealth(affected=tuple(each)).document()) for each in by_node]
     return WELL._replace(nodes=[Node(n, vitals=each) for n, each in enumerate(told, 1)])
 
 
-def _replica(**changes: object) -> Known:
+def _replica(**changes: object) -> ClusterView:
     """A cluster whose partitions have a replica on node 3 that differs."""
     replicas = (*THREE[:2], Replica(3)._replace(**changes))
     return WELL._replace(partitions=[each._replace(replicas=replicas) for each in WELL.partitions])
 
 
-def _backups(*cuts: tuple[int, int, int]) -> Known:
+def _backups(*cuts: tuple[int, int, int]) -> ClusterView:
     """For each node, what it knows of the last backup: its time, age, and the interval in s."""
     vitals = [
-        Vitals(last_cut_ms=at, last_cut_age_s=age, backup_every_ms=1000 * every)
+        NodeHealth(last_cut_ms=at, last_cut_age_s=age, backup_every_ms=1000 * every)
         for at, age, every in cuts
     ]
     return WELL._replace(nodes=[Node(n, vitals=each) for n, each in enumerate(vitals, 1)])
 
 
-def _partition(*arguments: object) -> Known:
+def _partition(*arguments: object) -> ClusterView:
     return WELL._replace(partitions=[Partition(0, *arguments)])
 
 
-def _moving(node: Node, *, state_of_3: str = "leaving") -> Known:
+def _moving(node: Node, *, state_of_3: str = "leaving") -> ClusterView:
     """Partition 0 moves from node 3 to node 4."""
     move = Move(0, (1, 2, 3), (), (1, 2, 4), (1, 2, 4))
     nodes = (*NODES[:2], Node(3, state=state_of_3), node)
@@ -72,7 +72,7 @@ def _moving(node: Node, *, state_of_3: str = "leaving") -> Known:
 NEW = Replica(3, behind=50_000, learning=True)
 REPAIRED = Partition(0, 1, THREE[:2], lost=(3,), copies=(NEW,), level=13)
 SAME = [Node(node, version="0.12.0") for node in (1, 2, 3)]
-UNLED = Node(1, vitals=Vitals(control="unled"))
+UNLED = Node(1, vitals=NodeHealth(control="unled"))
 
 
 def test_a_healthy_cluster_has_none() -> None:
@@ -81,30 +81,38 @@ def test_a_healthy_cluster_has_none() -> None:
 
 CASES = [
     (
-        Known(SAME, [Partition(0, 0, THREE[:1], lost=(2, 3), copies=(NEW,), furthest=1)]),
+        ClusterView(SAME, [Partition(0, 0, THREE[:1], lost=(2, 3), copies=(NEW,), furthest=1)]),
         "no_leader",
         "partition 0: no leader: nodes 2 and 3 have lost their data, 2 of 3 replicas are needed",
     ),
     (
-        Known(SAME, [Partition(0, 0, THREE[:1], (2,), lost=(3,))]),
+        ClusterView(SAME, [Partition(0, 0, THREE[:1], (2,), lost=(3,))]),
         "no_leader",
         "partition 0: no leader: node 2 is unreachable, node 3 has lost its data, 2 of 3",
     ),
-    (Known(SAME, [REPAIRED]), "no_spare_voter", "partition 0: no spare replica while node 3 is"),
-    (Known(SAME, [REPAIRED]), "replica_learning", "partition 0: node 3 is being repaired, and"),
     (
-        Known(SAME, [REPAIRED], plan=Plan(is_held=True)),
+        ClusterView(SAME, [REPAIRED]),
+        "no_spare_voter",
+        "partition 0: no spare replica while node 3 is",
+    ),
+    (
+        ClusterView(SAME, [REPAIRED]),
+        "replica_learning",
+        "partition 0: node 3 is being repaired, and",
+    ),
+    (
+        ClusterView(SAME, [REPAIRED], plan=Plan(is_held=True)),
         "upgrade_awaited",
         "partition 0: the new replica on node 3 cannot vote before the upgrade is complete, and the"
         " upgrade is held",
     ),
     (
-        Known([*SAME, Node(4, version="0.11.0")], [REPAIRED]),
+        ClusterView([*SAME, Node(4, version="0.11.0")], [REPAIRED]),
         "upgrade_awaited",
         "partition 0: the new replica on node 3 cannot vote before the upgrade is complete",
     ),
     (
-        Known([UNLED, Node(2, "x"), Node(3, "x")], (), plan=Plan(control_voters=(1, 2, 3))),
+        ClusterView([UNLED, Node(2, "x"), Node(3, "x")], (), plan=Plan(control_voters=(1, 2, 3))),
         "no_control_leader",
         "the control partition has no leader, so members and API keys cannot be changed: nodes 2"
         " and 3 cannot vote, 2 of 3 replicas are needed",
@@ -116,12 +124,12 @@ CASES = [
         " waits for it",
     ),
     (
-        _moving(Node(4, vitals=Vitals(uncopied=(0,), copy_problem="why")), state_of_3="active"),
+        _moving(Node(4, vitals=NodeHealth(uncopied=(0,), copy_problem="why")), state_of_3="active"),
         "copy_stalled",
         "partition 0: the copy to node 4 stands still: why",
     ),
     (
-        Known([Node(1, zone="a")], (), plan=Plan(crowded=(Crowded(5, (1, 2), "c"),))),
+        ClusterView([Node(1, zone="a")], (), plan=Plan(crowded=(ZoneConflict(5, (1, 2), "c"),))),
         "zone_shared",
         "partition 5: nodes 1 and 2 are both in zone a, while zone c has no replica",
     ),
@@ -136,13 +144,15 @@ CASES = [
         "the control partition: the loss of zone a would leave no majority",
     ),
     (
-        _nodes(vitals=Vitals(restarting=(Restarting(1, 2, 3), Restarting(0, 2, 5)))),
+        _nodes(
+            vitals=NodeHealth(restarting=(RepeatedSnapshots(1, 2, 3), RepeatedSnapshots(0, 2, 5)))
+        ),
         "copy_restarting",
         "partitions 0 and 1: the copy from node 3 to node 2 keeps starting over",
     ),
     (_nodes(away="no answer"), "node_unreachable", "node 3 is unreachable: no answer"),
     (
-        Known([Node(1), Node(2, "no answer", machine="m"), Node(3, "x", machine="m")], ()),
+        ClusterView([Node(1), Node(2, "no answer", machine="m"), Node(3, "x", machine="m")], ()),
         "node_unreachable",
         "machine m, with nodes 2 and 3, is unreachable: no answer",
     ),
@@ -170,7 +180,7 @@ CASES = [
     ),
     (_partition(0, ()), "no_leader", "partition 0: no leader: no node that answers has a replica"),
     (
-        Known((), (Partition(0, 1, THREE, cut=(2,)),)),
+        ClusterView((), (Partition(0, 1, THREE, cut=(2,)),)),
         "no_spare_voter",
         "partition 0: no spare replica while node 2 is missing: another failure would stop it",
     ),
@@ -185,7 +195,7 @@ CASES = [
         "partitions 0 and 1: the replica on node 3 has stopped: WalDamaged: x",
     ),
     (
-        _nodes(vitals=Vitals(degraded=(1,))),
+        _nodes(vitals=NodeHealth(degraded=(1,))),
         "data_damaged",
         "node 3 has damaged data in partition 1",
     ),
@@ -227,141 +237,167 @@ CASES = [
         "nodes have run different releases for 25 hours (nodes 1 and 2: 0.4.0, node 3: 0.3.0)",
     ),
     (
-        _nodes(vitals=Vitals(behind=(1,), slow_syncs_percent=5)),
+        _nodes(vitals=NodeHealth(behind=(1,), slow_syncs_percent=5)),
         "replica_behind",
         "partition 1: node 3 does not catch up with the leader, 0 entries ahead: its syncs are",
     ),
     (
-        _nodes(vitals=Vitals(stalled=(Stalled(1, 2, 1 << 20, 3 << 30),))),
+        _nodes(vitals=NodeHealth(stalled=(StalledSnapshot(1, 2, 1 << 20, 3 << 30),))),
         "copy_stalled",
         "partition 1: the copy from node 3 to node 2 stands still at 1.0 MiB of 3.0 GiB",
     ),
     (
-        _nodes(vitals=Vitals(stalled=(Stalled(1, 2), Stalled(0, 2)))),
+        _nodes(vitals=NodeHealth(stalled=(StalledSnapshot(1, 2), StalledSnapshot(0, 2)))),
         "copy_stalled",
         "partitions 0 and 1: the copy to node 2 stands still: node 3 has no snapshot to send",
     ),
     (
-        _nodes(vitals=Vitals(busy=(Busy(1, 9000, 40, "shop/cart"),))),
+        _nodes(vitals=NodeHealth(busy=(BusyPartition(1, 9000, 40, "shop/cart"),))),
         "partition_overloaded",
         "partition 1: node 3 refuses 40 requests a second, and completes 9000; the busiest names:"
         " shop/cart",
     ),
     (
-        _nodes(vitals=Vitals(log_too_long=True)),
+        _nodes(vitals=NodeHealth(log_too_long=True)),
         "partition_overloaded",
         "node 3 refuses writes to the partitions that it leads: its log is too long",
     ),
     (
-        _nodes(vitals=Vitals("/data", "", 5 << 30, 2 << 30, 1 << 20, 0, full_in_s=5 * 3600)),
+        _nodes(vitals=NodeHealth("/data", "", 5 << 30, 2 << 30, 1 << 20, 0, full_in_s=5 * 3600)),
         "disk_filling",
         "the disk of node 3 is full in 5 hours at the current rate: 5.0 GiB are free (/data has"
         " 2.0 GiB of state, 1.0 MiB of log and 0 bytes of snapshots)",
     ),
     (
-        _nodes(vitals=Vitals("/data", "sda1", slow_syncs_percent=7)),
+        _nodes(vitals=NodeHealth("/data", "sda1", slow_syncs_percent=7)),
         "slow_syncs",
         "7 % of the syncs of node 3 take more than 100 ms, on sda1 with /data",
     ),
     (
-        _nodes(vitals=Vitals(compaction_lacks_bytes=5 << 20)),
+        _nodes(vitals=NodeHealth(compaction_lacks_bytes=5 << 20)),
         "no_room_to_compact",
         "node 3 cannot give the space",
     ),
-    (_nodes(vitals=Vitals(differing=(1,))), "replicas_differ", "partition 1: the last comparison"),
-    (_nodes(vitals=Vitals(set_aside_bytes=2048)), "state_set_aside", "node 3 keeps 2.0 KiB"),
     (
-        _nodes(vitals=Vitals(affected=(Affected("largest_data", "a", "q", "", 9, "queue"),))),
+        _nodes(vitals=NodeHealth(differing=(1,))),
+        "replicas_differ",
+        "partition 1: the last comparison",
+    ),
+    (_nodes(vitals=NodeHealth(set_aside_bytes=2048)), "state_set_aside", "node 3 keeps 2.0 KiB"),
+    (
+        _nodes(
+            vitals=NodeHealth(affected=(AffectedObject("largest_data", "a", "q", "", 9, "queue"),))
+        ),
         "largest_data",
         "queue q in namespace a",
     ),
     (
-        _nodes(vitals=Vitals(space="low", headroom_bytes=5 << 20)),
+        _nodes(vitals=NodeHealth(space="low", headroom_bytes=5 << 20)),
         "disk_low",
         "node 3 has space for 5.0 MiB",
     ),
-    (_nodes(vitals=Vitals(space="full")), "disk_full", "the disk of node 3 is at its reserve"),
-    (_nodes(vitals=Vitals(frozen=(1, 2))), "cluster_frozen", "partitions 1 and 2: frozen"),
-    (_nodes(vitals=Vitals(full_maps=(1,))), "map_full", "node 3 takes no writes for"),
-    (_nodes(vitals=Vitals(duplicates=(2,))), "node_duplicated", "node 2 runs twice"),
-    (_nodes(vitals=Vitals(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),
+    (_nodes(vitals=NodeHealth(space="full")), "disk_full", "the disk of node 3 is at its reserve"),
+    (_nodes(vitals=NodeHealth(frozen=(1, 2))), "cluster_frozen", "partitions 1 and 2: frozen"),
+    (_nodes(vitals=NodeHealth(full_maps=(1,))), "map_full", "node 3 takes no writes for"),
+    (_nodes(vitals=NodeHealth(duplicates=(2,))), "node_duplicated", "node 2 runs twice"),
+    (_nodes(vitals=NodeHealth(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),
     (
-        _nodes(vitals=Vitals(engine_failures=3, engine_ending="was killed by SIGSEGV")),
+        _nodes(vitals=NodeHealth(engine_failures=3, engine_ending="was killed by SIGSEGV")),
         "engine_failing",
         "the engine of node 3 has failed 3 times in a row; the last one was killed by SIGSEGV",
     ),
     (
-        _nodes(vitals=Vitals(open_address="0.0.0.0:9000")),
+        _nodes(vitals=NodeHealth(open_address="0.0.0.0:9000")),
         "open_to_network",
         "node 3 listens on 0.0.0.0:9000 and needs no key",
     ),
     (
-        _nodes(vitals=Vitals(open_address="[::]:9000", open_network="::/0")),
+        _nodes(vitals=NodeHealth(open_address="[::]:9000", open_network="::/0")),
         "open_to_network",
         "node 3 listens on [::]:9000, and trusts ::/0",
     ),
-    (_nodes(vitals=Vitals(lacks_keys=True)), "keys_behind", "node 3 has missed a change of API"),
-    (_nodes(vitals=Vitals(learns_keys=True)), "replica_learning", "node 3 is being repaired"),
-    (_nodes(vitals=Vitals(keys_in_clear=True)), "keys_in_clear", "node 3 requires keys and has no"),
     (
-        _nodes(vitals=Vitals(certificate_ends_ms=86_400_000, certificate_left_s=14 * 86_400)),
+        _nodes(vitals=NodeHealth(lacks_keys=True)),
+        "keys_behind",
+        "node 3 has missed a change of API",
+    ),
+    (_nodes(vitals=NodeHealth(learns_keys=True)), "replica_learning", "node 3 is being repaired"),
+    (
+        _nodes(vitals=NodeHealth(keys_in_clear=True)),
+        "keys_in_clear",
+        "node 3 requires keys and has no",
+    ),
+    (
+        _nodes(vitals=NodeHealth(certificate_ends_ms=86_400_000, certificate_left_s=14 * 86_400)),
         "certificate_ending",
         "the certificate of node 3 expires on 1970-01-02 00:00 UTC",
     ),
     (
-        _nodes(vitals=Vitals(certificate_ends_ms=1 << 62)),
+        _nodes(vitals=NodeHealth(certificate_ends_ms=1 << 62)),
         "certificate_ended",
         "the certificate of node 3 expired on an unknown day",
     ),
     (
-        _nodes(vitals=Vitals(certificate_problem="a.key is junk")),
+        _nodes(vitals=NodeHealth(certificate_problem="a.key is junk")),
         "certificate_unusable",
         "node 3 keeps the former files of [tls]: a.key is junk",
     ),
     (
-        _nodes(vitals=Vitals(distant=(1, 2), round_trip_ms=152)),
+        _nodes(vitals=NodeHealth(distant=(1, 2), round_trip_ms=152)),
         "distant_node",
         "node 3 is far from nodes 1 and 2: a round trip takes up to 150 ms",
     ),
     (
-        _affected(*[[Affected("function_failing", "shop", "charge", amount=100)]] * 3),
+        _affected(*[[AffectedObject("function_failing", "shop", "charge", amount=100)]] * 3),
         "function_failing",
         "function charge in namespace shop has 300 failed or timed-out runs",
     ),
     (
-        _affected([Affected("runs_unserved", "shop", "charge", amount=1, detail="why")]),
+        _affected([AffectedObject("runs_unserved", "shop", "charge", amount=1, detail="why")]),
         "runs_unserved",
         "no worker can take 1 ready run of function charge in namespace shop: why",
     ),
     (
-        _affected([Affected("partition_held_up", "redis0", "EXEC", "", 7, "10.0.0.1:5", 1)]),
+        _affected([AffectedObject("partition_held_up", "redis0", "EXEC", "", 7, "10.0.0.1:5", 1)]),
         "partition_held_up",
         "partition 1: EXEC of Redis client 10.0.0.1:5 in namespace redis0 has held it up",
     ),
     (
-        _affected([Affected("queue_dead_letters", "shop", "mail", amount=2)]),
+        _affected([AffectedObject("queue_dead_letters", "shop", "mail", amount=2)]),
         "queue_dead_letters",
         "queue mail in namespace shop has 2 dead letters",
     ),
     (
-        _affected([Affected("group_dead_letters", "shop", "orders", "audit", 1)]),
+        _affected([AffectedObject("group_dead_letters", "shop", "orders", "audit", 1)]),
         "group_dead_letters",
         "group audit of stream orders in namespace shop has 1 dead letter",
     ),
     (
-        _affected([Affected("projection_stopped", "shop", "spent", amount=1, detail="why")]),
+        _affected([AffectedObject("projection_stopped", "shop", "spent", amount=1, detail="why")]),
         "projection_stopped",
         "projection spent in namespace shop has stopped: why",
     ),
-    (_nodes(vitals=Vitals(blocked=2)), "runs_blocked", "no worker could replay 2 blocked runs"),
-    (_nodes(vitals=Vitals(unserved=2)), "function_unserved", "no worker has served 2 functions"),
+    (_nodes(vitals=NodeHealth(blocked=2)), "runs_blocked", "no worker could replay 2 blocked runs"),
     (
-        _nodes(vitals=Vitals(contested=1, contested_names="clean in namespace a")),
+        _nodes(vitals=NodeHealth(unserved=2)),
+        "function_unserved",
+        "no worker has served 2 functions",
+    ),
+    (
+        _nodes(vitals=NodeHealth(contested=1, contested_names="clean in namespace a")),
         "function_name_shared",
         "workers of different apps take the runs of a function; affected: clean in",
     ),
-    (_nodes(vitals=Vitals(legacy_key=True)), "key_file_comment", "the --encryption-key-file of"),
-    (_nodes(vitals=Vitals(legacy_secret=True)), "key_file_comment", "the --secret-file of node 3"),
+    (
+        _nodes(vitals=NodeHealth(legacy_key=True)),
+        "key_file_comment",
+        "the --encryption-key-file of",
+    ),
+    (
+        _nodes(vitals=NodeHealth(legacy_secret=True)),
+        "key_file_comment",
+        "the --secret-file of node 3",
+    ),
     (
         _backups((5, 3611, 10), (5, 3611, 10), (0, 0, 0)),
         "backup_late",
@@ -376,7 +412,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("known", "code", "sentence"), CASES, ids=[case[2] for case in CASES])
-def test_a_condition_is_found(known: Known, code: str, sentence: str) -> None:
+def test_a_condition_is_found(known: ClusterView, code: str, sentence: str) -> None:
     (found,) = [each for each in find(known) if each.code == code]
     assert found.sentence.startswith(sentence)
     assert found.advice
@@ -389,7 +425,7 @@ def test_every_row_has_a_case() -> None:
 
 
 def test_the_ten_worst_cases_have_a_finding_each_and_the_others_share_one() -> None:
-    cases = [Affected("function_failing", "shop", f"job-{n}", amount=n) for n in range(1, 16)]
+    cases = [AffectedObject("function_failing", "shop", f"job-{n}", amount=n) for n in range(1, 16)]
     worst = [f"job-{n}" for n in range(15, 5, -1)]
     found = [each.document() for each in find(_affected(cases[::2], cases[1::2]))]
     assert [each.get("function") for each in found] == [*worst, None]
@@ -397,7 +433,7 @@ def test_the_ten_worst_cases_have_a_finding_each_and_the_others_share_one() -> N
 
 
 def test_advice_quotes_names_for_the_shell() -> None:
-    (found,) = find(_affected([Affected("group_dead_letters", "a b", "GROUP", "$(x)", 1)]))
+    (found,) = find(_affected([AffectedObject("group_dead_letters", "a b", "GROUP", "$(x)", 1)]))
     assert found.advice.startswith("`flo stream group dlq list GROUP '$(x)' -n 'a b'`")
 
 
@@ -426,7 +462,7 @@ def test_advice_names_only_commands_and_options_that_exist() -> None:
         (_partition(0, ()), False),
     ],
 )
-def test_a_lost_majority_has_a_way_out(known: Known, has_directories: bool) -> None:
+def test_a_lost_majority_has_a_way_out(known: ClusterView, has_directories: bool) -> None:
     (advice,) = [each.advice for each in find(known) if each.code == "no_leader"]
     assert "`flo restore DIR --data-dir NEW`, where DIR is a backup" in advice
     assert ("the data directories that are left" in advice) == has_directories
@@ -438,13 +474,21 @@ def test_an_election_is_no_reason_to_restore() -> None:
 
 
 def test_vitals_survive_their_way_to_other_nodes() -> None:
-    vitals = Vitals("/data", missing=(2,), behind=(0,), busy=(Busy(1),), stalled=(Stalled(1, 2),))
-    vitals = vitals._replace(restarting=(Restarting(1, 2, 3),))
+    vitals = NodeHealth(
+        "/data",
+        missing=(2,),
+        behind=(0,),
+        busy=(BusyPartition(1),),
+        stalled=(StalledSnapshot(1, 2),),
+    )
+    vitals = vitals._replace(restarting=(RepeatedSnapshots(1, 2, 3),))
     assert vitals_of(json.loads(json.dumps(vitals.document()))) == vitals
 
 
 def test_the_plan_survives_its_way_to_the_command_line() -> None:
-    plan = _moving(Node(4)).plan._replace(crowded=(Crowded(5, (1, 2), "c"),), control_voters=(1,))
+    plan = _moving(Node(4)).plan._replace(
+        crowded=(ZoneConflict(5, (1, 2), "c"),), control_voters=(1,)
+    )
     plan = plan._replace(needed_zones=(NeededZone("a", (5,)),))
     assert plan_of(json.loads(json.dumps(plan.document()))) == plan
     assert plan_of(None) == Plan()
@@ -466,15 +510,15 @@ def test_a_zone_is_needed_if_the_other_voters_are_no_majority(zones: str, needed
 def test_a_node_is_added_only_if_a_removal_needs_one() -> None:
     for count, first in ((3, "add a node and "), (4, "")):
         nodes = [Node(each + 1) for each in range(count)]
-        known = Known(nodes, [Partition(0, 1, THREE[:2], (3,))], plan=Plan(replication=3))
+        known = ClusterView(nodes, [Partition(0, 1, THREE[:2], (3,))], plan=Plan(replication=3))
         (found,) = find(known)
         assert found.advice.startswith(f"start node 3, or {first}run `flo cluster remove 3`")
 
 
 def test_vitals_of_another_release_are_read_as_far_as_they_are_known() -> None:
-    assert vitals_of(None) == vitals_of([1]) == Vitals()
+    assert vitals_of(None) == vitals_of([1]) == NodeHealth()
     told = {"rests": True, "later": 1, "free_bytes": "5", "missing": [2, "x"], "busy": [{"x": 1}]}
-    assert vitals_of(told) == Vitals(rests=True, missing=(2,), busy=(Busy(),))
+    assert vitals_of(told) == NodeHealth(rests=True, missing=(2,), busy=(BusyPartition(),))
 
 
 @pytest.mark.parametrize(
@@ -483,8 +527,8 @@ def test_vitals_of_another_release_are_read_as_far_as_they_are_known() -> None:
         _nodes(ahead_ms=900),
         _nodes(version="0.3.0")._replace(releases_differ_s=80_000),
         _replica(behind=9_999),
-        _nodes(vitals=Vitals(full_in_s=90_000)),
-        _nodes(vitals=Vitals(certificate_ends_ms=1, certificate_left_s=15 * 86_400)),
+        _nodes(vitals=NodeHealth(full_in_s=90_000)),
+        _nodes(vitals=NodeHealth(certificate_ends_ms=1, certificate_left_s=15 * 86_400)),
         _backups((5, 3610, 10)),
         _backups((5, 900_000, 0)),
         # Node 1 has missed a backup, has missed `flo backup forget`, or has a wrong clock.
@@ -493,19 +537,19 @@ def test_vitals_of_another_release_are_read_as_far_as_they_are_known() -> None:
         _backups((5, 9000, 10), (5, 5, 10)),
         # A move, a copy without a vote, a drain, and a dead node that is being removed.
         _moving(Node(4))._replace(partitions=[Partition(0, 1, THREE, copies=(NEW,))]),
-        Known(NODES, [Partition(0, 1, THREE[:1], copies=THREE[1:2])]),
+        ClusterView(NODES, [Partition(0, 1, THREE[:1], copies=THREE[1:2])]),
         _nodes(state="draining"),
         _nodes(state="leaving", away="no answer"),
-        Known([UNLED, Node(2, vitals=Vitals(control="led"))], ()),
+        ClusterView([UNLED, Node(2, vitals=NodeHealth(control="led"))], ()),
         # A node that has just joined.
-        _nodes(vitals=Vitals(learns_keys=True))._replace(plan=Plan(control_voters=(1,))),
+        _nodes(vitals=NodeHealth(learns_keys=True))._replace(plan=Plan(control_voters=(1,))),
         # Two replicas never have one to spare, and a node below level 6 sends no reports.
         _partition(1, THREE[:2]),
         _partition(3, THREE[:2], (), (3,)),
         _partition(0, (), (), (1, 2, 3)),
     ],
 )
-def test_what_is_usual_is_not_found(known: Known) -> None:
+def test_what_is_usual_is_not_found(known: ClusterView) -> None:
     assert find(known) == []
 
 
@@ -521,5 +565,5 @@ def test_numbers_are_short() -> None:
 def test_each_cut_is_told_once() -> None:
     """Of three nodes, all of which run, the second is cut off from the others."""
     apart = {1: (2,), 2: (1, 3), 3: (2,)}
-    found = find(Known([Node(each, apart=others) for each, others in apart.items()], ()))
+    found = find(ClusterView([Node(each, apart=others) for each, others in apart.items()], ()))
     assert [each.sentence for each in found] == ["node 2 has no connection to nodes 1 and 3"]

@@ -10,7 +10,7 @@ from cluster.primitives.kv.layouts import DELETE, EXPIRE, INCR, PUT
 from cluster.primitives.kv.queries import WAIT_GET
 from cluster.primitives.queue.layouts import DEQUEUE
 from cluster.raft.messages import MalformedMessageError
-from cluster.routing.forwarding import Forwarding
+from cluster.routing.forwarding import CallForwarder
 from cluster.routing.messages import FORWARD, FORWARD_CANCEL, FORWARD_REPLY, FORWARD_STOP
 from cluster.state.commands import OPEN_SESSION
 from flo.wire.messages.core import (
@@ -62,7 +62,7 @@ class Receiver:
         self.partition.group.leader = 2
         self.turns: list[int] = []
         self.flushes: list[None] = []
-        self.forwarding = Forwarding(
+        self.forwarding = CallForwarder(
             self.network,
             {0: self.partition},
             flush_soon=lambda: self.flushes.append(None),

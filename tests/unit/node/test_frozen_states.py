@@ -7,7 +7,7 @@ import pytest
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
 from cluster.upkeep.compaction import INSTALLING
-from flo.wire.messages.backup import CutDigest, CutMake, SnapshotTake
+from flo.wire.messages.backup import RestorePointCreate, RestorePointDigest, SnapshotTake
 from flo.wire.messages.core import KvDelete, KvPut
 from flo.wire.status import Reason
 from tests.support.memory_store import MemoryStore
@@ -29,11 +29,11 @@ def freeze(node):
     """The request for the digest, which is under way, and what it must be."""
     node.ask(KvPut(NAMESPACE, b"not stored", b"1"))
     node.ask(KvDelete(NAMESPACE, b"7"))
-    answers = node.start(CutMake(with_digests=True))
+    answers = node.start(RestorePointCreate(with_digests=True))
     node.settle()
     expected = node.partition.replica.digest().encode()
     (mark,) = node.answer(answers).marks
-    request = CutDigest(1, 0, mark.entry)
+    request = RestorePointDigest(1, 0, mark.entry)
     assert node.ask(request).digest == b""
     node.fill(KEYS, b"x" + VALUE)
     assert old_readers(node) == 1
@@ -71,14 +71,14 @@ def test_it_stays_the_same_while_entries_are_applied_and_stored(node):
 
 
 def test_entries_behind_the_cut_in_the_same_turn_are_not_in_it(node):
-    answers = node.start(CutMake(with_digests=True))
+    answers = node.start(RestorePointCreate(with_digests=True))
     node.start(KvPut(NAMESPACE, b"later", b"1"))
     (mark,) = node.answer(answers).marks
     assert node.partition.replica.applied_index > mark.entry
     replayed = Replica(MemoryStore(), new_machine())
     for entry in node.data.wal.group(0).entries(1, mark.entry + 1):
         replayed.apply([entry], entry.index)
-    request = CutDigest(1, 0, mark.entry)
+    request = RestorePointDigest(1, 0, mark.entry)
     node.until(lambda: node.ask(request).digest)
     assert node.ask(request).digest.decode() == replayed.digest()
 

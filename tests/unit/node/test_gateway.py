@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 
 from cluster.config.node import Limits
-from cluster.gate.ask import Ask
+from cluster.gate.request import ClientRequest
 from flo.wire.connection import encode_request
 from flo.wire.frames import checksum
 from flo.wire.messages.core import KvPut, Stored, Value
@@ -215,7 +215,7 @@ async def test_answers_for_a_client_that_is_gone_go_nowhere() -> None:
 # --- clients that do not read ---
 
 
-def large(_ask: Ask) -> Value:
+def large(_ask: ClientRequest) -> Value:
     return Value(1, bytes(50_000))
 
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from cluster.config.node import Limits
-from cluster.doors.local_channel import LocalConnector
+from cluster.protocols.local_channel import LocalConnector
 from flo._rpc.endpoints import Endpoint
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import Body, CallContext, OpenSession, SessionOpened

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cluster.backup.holds import APPEND, HOLD, HOLD_S, LEADS, RELEASE
+from cluster.backup.write_barriers import APPEND, HOLD, HOLD_S, LEADS, RELEASE
 from cluster.routing.messages import FORWARD
-from flo.wire.messages.backup import CutMade, CutMake, LogRead, SnapshotTake
+from flo.wire.messages.backup import LogRead, RestorePointCreate, RestorePointCreated, SnapshotTake
 from flo.wire.messages.core import KvGet
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Reason, Refusal
@@ -79,15 +79,19 @@ def test_a_node_that_is_told_to_hold_all_the_time_does_so_for_a_third_of_it(calm
 
 
 def test_cuts_in_a_tight_loop_do_not_starve_writes(calm):
-    asked, made, longest = {node: calm.start(CutMake(), node) for node in (1, 2, 3, 4)}, 0, 0.0
+    asked, made, longest = (
+        {node: calm.start(RestorePointCreate(), node) for node in (1, 2, 3, 4)},
+        0,
+        0.0,
+    )
     for number in range(100):
         began, written = calm.world.clock.now, calm.start(put(number % 2), 3)
         while not written:
             calm.step()
             for node, answers in asked.items():
                 if answers:
-                    made += isinstance(answers[0], CutMade)
-                    asked[node] = calm.start(CutMake(), node)
+                    made += isinstance(answers[0], RestorePointCreated)
+                    asked[node] = calm.start(RestorePointCreate(), node)
         assert not isinstance(written[0], Refusal)
         longest = max(longest, calm.world.clock.now - began)
     assert made >= 3
@@ -97,7 +101,7 @@ def test_cuts_in_a_tight_loop_do_not_starve_writes(calm):
 def test_nobody_holds_while_a_partition_has_no_leader_in_reach(calm):
     calm.world.parted.add((1, 2))
     calm.world.disconnect(1, 2)
-    answers = calm.start(CutMake())
+    answers = calm.start(RestorePointCreate())
     while not answers:
         assert not calm.leaders[0].is_held
         calm.step()
@@ -106,7 +110,7 @@ def test_nobody_holds_while_a_partition_has_no_leader_in_reach(calm):
 
 def test_a_leader_of_an_earlier_release_is_named(calm):
     calm.nodes[2].forwarding.node_calls.clear()
-    for request in (CutMake(), LogRead(2, 0, 1, 1)):
+    for request in (RestorePointCreate(), LogRead(2, 0, 1, 1)):
         refusal = calm.ask(request)
         assert refusal.reason is Reason.UNKNOWN_OP
         assert refusal.message.endswith("or newer on node 2")
@@ -114,7 +118,7 @@ def test_a_leader_of_an_earlier_release_is_named(calm):
 
 def test_a_follower_of_an_earlier_release_does_not_hinder_a_cut(calm):
     calm.nodes[3].forwarding.node_calls.clear()
-    assert [(each.partition, each.node) for each in calm.ask(CutMake(), 4).marks] == [
+    assert [(each.partition, each.node) for each in calm.ask(RestorePointCreate(), 4).marks] == [
         (0, 1),
         (1, 2),
     ]
@@ -126,7 +130,7 @@ def test_malformed_arguments_of_a_peer_change_nothing(calm, code):
     for number, args in enumerate(wrong):
         calm.nodes[1].handler.on_messages(2, [[FORWARD, 0, 10**6 + number, 2, code, [0] * 3, args]])
         assert not calm.leaders[0].is_held
-    assert isinstance(calm.ask(CutMake()), CutMade)
+    assert isinstance(calm.ask(RestorePointCreate()), RestorePointCreated)
 
 
 MARK = (1, 2, 5, 1, 0, 0)
@@ -137,8 +141,8 @@ MALFORMED += [(int(Reason.SHARD_BUSY), b"\xff"), (int(Reason.NOT_FOUND), 1)]
 @pytest.mark.parametrize(
     ("code", "body", "more"),
     [
-        (LEADS, CutMake(), []),
-        (APPEND, CutMake(), [(0, ()), (0, (MARK, MARK)), (0, ((0, *MARK[1:]),))]),
+        (LEADS, RestorePointCreate(), []),
+        (APPEND, RestorePointCreate(), [(0, ()), (0, (MARK, MARK)), (0, ((0, *MARK[1:]),))]),
         (OP_OF_REQUEST[LogRead].code, LogRead(2, 1, 1, 1), []),
         (OP_OF_REQUEST[SnapshotTake].code, SnapshotTake(2, 1), [(0, 1, 1, 1, 1, 1)]),
     ],
@@ -165,17 +169,17 @@ def test_a_leader_with_a_full_disk_refuses_and_all_go_on(calm, what):
         while not isinstance(calm.ask(put(1, bytes(500)), 2), Refusal):
             pass
         # The entry of a cut is small.
-        calm.until(lambda: isinstance(calm.ask(CutMake()), Refusal))
+        calm.until(lambda: isinstance(calm.ask(RestorePointCreate()), Refusal))
         calm.run(0.05)
     else:
         node.stores[1].full = True
         calm.ask(put(1))
         leader.store()
-    refusal = calm.ask(CutMake())
+    refusal = calm.ask(RestorePointCreate())
     assert refusal.reason is Reason.WRITES_STOPPED
     assert "the disk of node 2 is full" in refusal.message
     assert not any(each.is_held for each in calm.leaders)
 
     node.storage.heal()
     node.stores[1].full = False
-    calm.until(lambda: isinstance(calm.ask(CutMake()), CutMade))
+    calm.until(lambda: isinstance(calm.ask(RestorePointCreate()), RestorePointCreated))

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.control.document import CONTROL, Document, Placement
+from cluster.control.document import CONTROL, MembershipDocument, Placement
 from cluster.levels import MEMBERS, NEWEST
-from cluster.membership.registry import Change, Changed
+from cluster.membership.registry import Change, ChangeResult
 from cluster.raft.types import NodeId
 from cluster.upkeep.compaction import INSTALLING
 from tests.simulation.devices import SimStorage
@@ -56,7 +56,7 @@ class Four:
         self.until(lambda: self.world.clock.now >= end)
 
     def plan(self, *nodes: NodeId, voters: int = 3) -> None:
-        def edit(old: Document) -> Document:
+        def edit(old: MembershipDocument) -> MembershipDocument:
             plan = {**old.plan, 0: Placement(nodes, voters)}
             return old._replace(plan=plan, plan_version=old.plan_version + 1)
 
@@ -65,7 +65,7 @@ class Four:
         assert registry is not None
         registry.change(Change(edit, "plan"), outcomes.append)
         self.until(lambda: outcomes)
-        assert isinstance(outcomes[0], Changed)
+        assert isinstance(outcomes[0], ChangeResult)
 
     def arrive(self, *nodes: NodeId) -> None:
         self.until(

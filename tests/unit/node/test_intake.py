@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
-from cluster.doors.intake import PASS_S, READ_BYTES, Intake
+from cluster.protocols.request_scheduler import PASS_S, READ_BYTES, RequestScheduler
 
 if TYPE_CHECKING:
     import asyncio
@@ -46,7 +46,7 @@ class Bench:
     def __init__(self) -> None:
         self.now = 1000.0
         self.loop = FakeLoop()
-        self.intake = Intake(
+        self.intake = RequestScheduler(
             cast("asyncio.AbstractEventLoop", self.loop),
             bytes_max=MAX,
             stall_s=STALL_S,

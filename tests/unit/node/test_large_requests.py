@@ -5,11 +5,11 @@ from collections import deque
 import pytest
 
 from cluster.config.limits import Limits
-from cluster.doors.flo_door import FloDoor
-from cluster.doors.resp.reader import Fault, Reader
 from cluster.gate.admission import Admission
 from cluster.peers.network import MessageTooLargeError
 from cluster.primitives.redis.replies import bulks
+from cluster.protocols.flo_handler import FloHandler
+from cluster.protocols.resp.reader import InvalidRequest, Reader
 from cluster.state.packing import pack
 from cluster.storage.wal_config import WalConfig
 from flo.wire.connection import encode_request
@@ -71,7 +71,7 @@ def test_below_level_19_a_refusal_names_the_upgrade_if_that_helps(cluster):
     assert "takes 1048576" in client("SETRANGE k 2000000 x").message
     found = deque()
     Reader(found, 9000, 9000).feed(b"*1\r\n$9001\r\n")
-    assert found.pop() == Fault(
+    assert found.pop() == InvalidRequest(
         "ERR the value has 9001 bytes: this cluster takes 9000 (value_bytes_max)", False
     )
 
@@ -183,7 +183,7 @@ def test_a_scan_gets_through_large_values_that_exceed_its_budget_together():
 
 def test_a_client_of_version_2_gets_an_error_for_a_value_that_would_end_its_connection(cluster):
     Connection(cluster)("SELECT spread", f"SETRANGE k {3 * MIB} x")
-    (received,) = FloDoor(Limits()).receive(
+    (received,) = FloHandler(Limits()).receive(
         encode_request(2, 1, OP_OF_REQUEST[KvGet], KvGet(b"spread", b"k"))
     )
     assert b"read it with a Redis client" in received.encode(cluster.run(received.body))
@@ -191,7 +191,7 @@ def test_a_client_of_version_2_gets_an_error_for_a_value_that_would_end_its_conn
 
 @pytest.mark.parametrize("is_allowed", [False, True])
 def test_a_large_import_is_not_buffered_for_a_client_without_rights(is_allowed):
-    door = FloDoor(Limits())
+    door = FloHandler(Limits())
     door.allow_large_imports(Limits(), lambda: is_allowed)
     row = (int(Kind.SET_MEMBER), b"ns", b"k", 0, bytes(4 * MIB))
     frame = encode_request(1, 1, OP_OF_REQUEST[ImportRows], ImportRows(0, 1, 0, ((0, row),)))

@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 import pytest
 
 from cluster.config.node import Limits
-from cluster.doors.gateway import Gateway
+from cluster.protocols.gateway import Gateway
 from cluster.util.addresses import Address
 from cluster.util.listening import listen, port_of, stop_listening
 from tests.access.certificates import Authority

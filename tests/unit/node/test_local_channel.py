@@ -7,10 +7,10 @@ from typing import cast
 import pytest
 
 from cluster.config.node import Limits
-from cluster.doors.local_channel import LocalChannel, LocalConnector
-from cluster.gate.ask import Asker
+from cluster.gate.request import ProtocolLimits
+from cluster.protocols.local_channel import LocalChannel, LocalConnector
 from flo._rpc.endpoints import Endpoint
-from flo._rpc.transport import Channel, Lost, Reply
+from flo._rpc.transport import Channel, ChannelLost, Reply
 from flo.exceptions import NotConnectedError, ValidationError
 from flo.wire.connection import Rejected, ServerConnection, encode_request
 from flo.wire.messages import core as wire
@@ -54,7 +54,7 @@ async def test_a_request_is_run_and_answered() -> None:
     channel = await node.connect()
     reply = channel.send(GET, CONTEXT)
     ask = node.router.waiting[0][0]
-    assert (ask.body, ask.context, ask.asker) == (GET, CONTEXT, Asker())
+    assert (ask.body, ask.context, ask.asker) == (GET, CONTEXT, ProtocolLimits())
     node.router.answer_all()
     assert await answer_of(reply) == wire.Value(1, b"a")
 
@@ -160,7 +160,7 @@ async def test_unanswered_requests_are_lost_at_close() -> None:
     assert "of the test" in channel.end_reason
     for reply in [*replies, channel.send(GET, CONTEXT)]:
         lost = await answer_of(reply)
-        assert isinstance(lost, Lost)
+        assert isinstance(lost, ChannelLost)
         assert lost.error is NotConnectedError
         assert "of the test" in lost.message
     assert node.lost == [channel]

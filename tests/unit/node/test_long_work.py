@@ -7,9 +7,9 @@ import pytest
 from cluster.partition.replica import Replica
 from cluster.primitives.redis.running import homes
 from cluster.primitives.table import new_machine
-from cluster.routing.overtime import OVERTIME_MAX_S
+from cluster.routing.deadline_extension import OVERTIME_MAX_S
 from cluster.state.packing import unpack_arrays
-from cluster.state.rests import Rests, sort_resting
+from cluster.state.yield_points import YieldPoints, sort_resting
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.core import CallContext
 from flo.wire.messages.redis import DATABASES, TAGGED, RedisRead
@@ -234,16 +234,16 @@ def test_a_sort_with_rests_sorts(count):
     rng = Random(count)
     keys = [rng.randbytes(8) for _ in range(count)]
     for given in (keys, sorted(keys), sorted(keys, reverse=True)):
-        assert sort_resting(given, Rests(), part=8) == sorted(keys)
+        assert sort_resting(given, YieldPoints(), part=8) == sorted(keys)
 
 
 def test_arrays_are_unpacked_with_rests_and_anything_else_is_refused():
     arrays, offers = ((b"a",), (), (b"b" * 50,) * 9000, (1, (2,))), []
     packed = pack(arrays)
-    assert unpack_arrays(packed, 4, Rests(lambda: offers.append(1))) == arrays
+    assert unpack_arrays(packed, 4, YieldPoints(lambda: offers.append(1))) == arrays
     assert offers
     huge = b"\xdd\xff\xff\xff\xff"
     wrong = (packed[:-1], packed[:9000], packed + b"\x00", pack((*arrays, ())), pack((1,)), pack(1))
     for each in (*wrong, huge, b"\x91" + huge, b"\x91\x91" + huge, b"\x91\x91\xc1"):
         with pytest.raises(ValueError, match=r"^"):
-            unpack_arrays(each, 4, Rests())
+            unpack_arrays(each, 4, YieldPoints())

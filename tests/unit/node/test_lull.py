@@ -1,8 +1,8 @@
 """What an idle node leaves out."""
 
-from cluster.findings.cluster_view import Known, Node, Partition, Replica, Vitals
+from cluster.findings.cluster_view import ClusterView, Node, NodeHealth, Partition, Replica
 from cluster.findings.table import find
-from cluster.upkeep.lull import BEGINS_AFTER_S, Lull
+from cluster.upkeep.idle_detector import BEGINS_AFTER_S, IdleDetector
 from tests.unit.node.kit import ManualClock
 from tests.unit.node.small_cluster import SmallCluster
 
@@ -30,7 +30,7 @@ def test_an_idle_node_looks_once_a_second_until_its_next_turn() -> None:
 
 def test_no_lull_begins_while_a_job_waits() -> None:
     clock = ManualClock()
-    lull = Lull(clock)
+    lull = IdleDetector(clock)
     for _ in range(4 * int(BEGINS_AFTER_S)):
         clock.advance(0.5)
         lull.tick(0, has_work=True)
@@ -52,5 +52,5 @@ def test_known_partitions_are_made_anew_only_after_a_change() -> None:
 def test_a_partition_that_seems_well_has_the_findings_of_its_nodes() -> None:
     well = Partition(0, 1, (Replica(1), Replica(2), Replica(3)))
     assert well.is_well
-    found = find(Known([Node(1), Node(2, vitals=Vitals(behind=(0,))), Node(3)], [well]))
+    found = find(ClusterView([Node(1), Node(2, vitals=NodeHealth(behind=(0,))), Node(3)], [well]))
     assert [each.code for each in found] == ["replica_behind"]

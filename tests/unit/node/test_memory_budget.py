@@ -7,25 +7,25 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.config.limits import Limits
-from cluster.doors.resp.client import Space
-from cluster.doors.resp.in_flight import InFlight
-from cluster.doors.resp.partial_replies import PartialReplies
-from cluster.doors.resp.pool import Pool
-from cluster.doors.resp.steps import request
 from cluster.engine.ironflow.large_replies import ReplyPermit, reply_grows_to
 from cluster.errors import ConfigError
 from cluster.gate.refusals import SCANS_FULL
 from cluster.partition.long_reads import MEMORY_WAIT_S
 from cluster.partition.reads import DAMAGED_ROW
-from cluster.partition.screening import Screening
+from cluster.partition.screening import DamagedRowFilter
 from cluster.primitives.redis.replies import bulks
-from cluster.primitives.redis.rounds import EFFECTS
+from cluster.primitives.redis.scripts.rounds import EFFECTS
+from cluster.protocols.resp.batcher import CommandBatcher
+from cluster.protocols.resp.client import Keyspace
+from cluster.protocols.resp.in_flight import InFlight
+from cluster.protocols.resp.partial_replies import PartialReplies
+from cluster.protocols.resp.steps import request
 from cluster.state.commands import OPEN_SESSION, REPLIES
 from cluster.state.packing import pack
 from cluster.state.sessions import Sessions
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.wal_config import WalConfig
-from cluster.util.byte_budget import Room
+from cluster.util.byte_budget import ByteBudget
 from flo.wire.messages.redis import RedisReplies
 from tests.support.resting import rest_everywhere
 from tests.unit.node.resp_kit import Connection
@@ -119,8 +119,8 @@ def test_one_large_entry_is_applied_at_a_time_even_without_memory(cluster, memor
 def test_a_large_read_waits_for_slow_readers_and_a_small_one_does_not(cluster, memory):
     memory.unread.large_taken = MIB
     node, large, small = cluster.nodes[1], [], []
-    pool = Pool(node.router, node.callbacks.append, InFlight(node.dispatcher))
-    space = Space(b"redis0", 4)
+    pool = CommandBatcher(node.router, node.callbacks.append, InFlight(node.dispatcher))
+    space = Keyspace(b"redis0", 4)
     pool.run(request(space, space.partition, tuple(WHOLE.encode().split())), large.append)
     pool.run(request(space, space.partition, (b"LLEN", b"list")), small.append)
     cluster.settle()
@@ -158,7 +158,7 @@ def test_a_stopped_replica_gives_its_memory_back(cluster, memory):
 
 
 def test_the_first_of_several_spread_reads_keeps_its_replies():
-    room, part = Room(2 * MIB), RedisReplies((bytes(MIB),))
+    room, part = ByteBudget(2 * MIB), RedisReplies((bytes(MIB),))
     first, second = PartialReplies(room), PartialReplies(room)
     for place in range(3):
         first.add(place, part, is_counted=True)
@@ -201,7 +201,7 @@ def test_a_degraded_replica_does_not_answer_a_retry_with_a_result_that_lacks_its
     command = (EFFECTS, session, 1, 0, b"db0", 0, 0, b"", result, MIB)
     submit(*command)
     waiter.reset_mock()
-    Screening(partition.replica, 0, 0)._refuse(command, waiter, DAMAGED_ROW)
+    DamagedRowFilter(partition.replica, 0, 0)._refuse(command, waiter, DAMAGED_ROW)
     assert [each[0] for each in waiter.method_calls] == ["on_unknown"]
 
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.gate import refusals
-from cluster.gate.counts import BOUNDS_S, NOT_TIMED, Counts
+from cluster.gate.counts import BOUNDS_S, NOT_TIMED, RequestStats
 from cluster.monitor.disk import full_in_s
 from cluster.monitor.labels import text_of
 from cluster.monitor.rates import Rates, traffic_of
@@ -22,7 +22,7 @@ GIB = 1 << 30
 
 
 def test_few_of_many_answers_are_timed_and_stand_for_all() -> None:
-    tally, timed = Counts().tally("flo", "kv.get"), set()
+    tally, timed = RequestStats().tally("flo", "kv.get"), set()
     for _ in range(20_000):
         tally.count(Done(), monotonic() - 0.3)
         timed.add(tally.next_timed)
@@ -46,7 +46,7 @@ def test_few_of_many_answers_are_timed_and_stand_for_all() -> None:
     ],
 )
 def test_outcomes(answer: Refusal, outcome: str, reason: str | None) -> None:
-    counts = Counts()
+    counts = RequestStats()
     tally = counts.tally("flo", "kv.get")
     tally.count(answer, NOT_TIMED)
     assert getattr(tally, outcome) == tally.waited + tally.refused + tally.unknown == 1
@@ -54,14 +54,14 @@ def test_outcomes(answer: Refusal, outcome: str, reason: str | None) -> None:
 
 
 def test_traffic_counts_every_outcome_and_unknown_ones_as_failures():
-    counts = Counts()
+    counts = RequestStats()
     tally = counts.tally("flo", "kv.put")
     tally.prompt, tally.waited, tally.refused, tally.unknown = 1, 2, 4, 8
     assert traffic_of(counts, 1)[:3] == (1000, 15, 12)
 
 
 def _traffic(running_s: int, requests: int, failures: int = 0) -> tuple[int, ...]:
-    counts = Counts()
+    counts = RequestStats()
     tally = counts.tally("flo", "kv.get")
     tally.prompt, tally.refused = requests - failures, failures
     tally.durations.add(0.002, requests)

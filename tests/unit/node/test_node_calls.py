@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.control.devices import Devices
+from cluster.control.devices import NodeEnvironment
 from cluster.control.document import LEAVING, NodeRecord
 from cluster.levels import MACHINES
 from cluster.monitor.exposition import merged
@@ -23,7 +23,7 @@ class Side:
         clock = SimpleNamespace(monotonic=lambda: 0.0)
         self.calls = NodeCalls(clock)
         network = SimpleNamespace(has_room=lambda _: True, send=self._send, flush=None)
-        self.calls.devices = Devices(clock, Random(0), network, None, None, id, id)
+        self.calls.devices = NodeEnvironment(clock, Random(0), network, None, None, id, id)
         self.calls.connected(other, MACHINES)
 
     def _send(self, _node, message):

@@ -3,9 +3,9 @@
 import pytest
 
 from cluster.config.node import ConfigError, Limits, NodeConfig
-from cluster.doors.door import Received
-from cluster.doors.flo_door import FloDoor
 from cluster.gate.refusals import no_leader
+from cluster.protocols.flo_handler import FloHandler
+from cluster.protocols.handler import ReceivedRequest
 from flo.wire.connection import encode_answer, encode_request
 from flo.wire.frames import RESPONSE_HEADER
 from flo.wire.messages.core import CallContext, Done
@@ -26,8 +26,8 @@ def appended(
     """The records that a door makes of the payload of a v1 append."""
     append = StreamAppend(NS, b"s", (StreamItem(payload),))
     frame = encode_request(1, 1, OP_OF_REQUEST[StreamAppend], append, context)
-    (item,) = FloDoor(Limits(), v1_append=v1_append).receive(frame)
-    assert isinstance(item, Received)
+    (item,) = FloHandler(Limits(), v1_append=v1_append).receive(frame)
+    assert isinstance(item, ReceivedRequest)
     assert isinstance(item.body, StreamAppend)
     return item.body.records
 

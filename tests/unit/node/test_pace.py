@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.config.node import Limits
-from cluster.partition.pace import Pace
+from cluster.partition.queue_limit import AdaptiveQueueLimit
 from flo.wire.messages.core import KvGet, KvPut, Stored, Value
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.small_cluster import SmallCluster
@@ -11,27 +11,29 @@ from tests.unit.node.small_cluster import SmallCluster
 MANY = 1_000_000
 
 
-def most(pace: Pace) -> int:
+def most(pace: AdaptiveQueueLimit) -> int:
     """How many commands may wait."""
     return next(waiting for waiting in range(1, MANY) if not pace.allows(waiting))
 
 
-def most_bytes(pace: Pace) -> int:
+def most_bytes(pace: AdaptiveQueueLimit) -> int:
     return next(size for size in range(0, 1 << 30, 1 << 16) if not pace.allows(1, size))
 
 
 @pytest.fixture
-def pace() -> Pace:
-    return Pace(commands_max=65_536, bytes_max=64 << 20, wait_s=1.0)
+def pace() -> AdaptiveQueueLimit:
+    return AdaptiveQueueLimit(commands_max=65_536, bytes_max=64 << 20, wait_s=1.0)
 
 
-def test_slow_partition_accepts_what_it_completes_within_the_maximum_wait(pace: Pace) -> None:
+def test_slow_partition_accepts_what_it_completes_within_the_maximum_wait(
+    pace: AdaptiveQueueLimit,
+) -> None:
     pace.done(4000, 4 << 20, seconds=2.0)
     assert most(pace) == 2000
     assert most_bytes(pace) == pytest.approx(2 << 20, abs=1 << 16)
 
 
-def test_a_fast_partition_takes_more_up_to_the_bound(pace: Pace) -> None:
+def test_a_fast_partition_takes_more_up_to_the_bound(pace: AdaptiveQueueLimit) -> None:
     before = most(pace)
     pace.done(before - 1, 3 << 20, seconds=0.1)
     assert most(pace) == 2 * (before - 1)
@@ -41,13 +43,13 @@ def test_a_fast_partition_takes_more_up_to_the_bound(pace: Pace) -> None:
     assert most_bytes(pace) == pytest.approx(64 << 20, abs=1 << 16)
 
 
-def test_idle_partition_keeps_its_limits(pace: Pace) -> None:
+def test_idle_partition_keeps_its_limits(pace: AdaptiveQueueLimit) -> None:
     before = most(pace), most_bytes(pace)
     pace.done(3, 300, seconds=0.02)
     assert (most(pace), most_bytes(pace)) == before
 
 
-def test_stalled_partition_accepts_a_few_commands_and_recovers(pace: Pace) -> None:
+def test_stalled_partition_accepts_a_few_commands_and_recovers(pace: AdaptiveQueueLimit) -> None:
     pace.done(4000, 1000, seconds=600.0)
     least = most(pace)
     assert 1 < least < 300
@@ -55,7 +57,7 @@ def test_stalled_partition_accepts_a_few_commands_and_recovers(pace: Pace) -> No
     assert most(pace) > 10 * least
 
 
-def test_limits_recover_after_an_overload(pace: Pace) -> None:
+def test_limits_recover_after_an_overload(pace: AdaptiveQueueLimit) -> None:
     pace.done(4000, 4 << 20, seconds=600.0)
     pace.done(30, 3000, seconds=0.01)
     assert most(pace) == 3000
@@ -64,7 +66,7 @@ def test_limits_recover_after_an_overload(pace: Pace) -> None:
     assert most_bytes(pace) == pytest.approx(4 << 20, abs=1 << 16)
 
 
-def test_any_command_fits_in_an_empty_queue(pace: Pace) -> None:
+def test_any_command_fits_in_an_empty_queue(pace: AdaptiveQueueLimit) -> None:
     assert pace.allows(0, 1 << 30)
 
 

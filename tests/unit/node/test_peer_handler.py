@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.data_directory import DataDirectory
-from cluster.control.founding import FoundingParameters
 from cluster.control.upgrade import Upgrade
 from cluster.levels import NEWEST
 from cluster.membership.peer_handler import NodePeerHandler
@@ -24,7 +24,7 @@ class Handled:
     """The peer handler of node 1, with partition 0 on all three nodes."""
 
     def __init__(self, path: Path) -> None:
-        parameters = FoundingParameters(MEMBERS, replication=3, partition_count=1)
+        parameters = BootstrapParameters(MEMBERS, replication=3, partition_count=1)
         self.directory = DataDirectory(path, 1, parameters)
         self.calls = Calls()
         self.partition = self.calls.partition

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.config.node import NodeConfig
 from cluster.control.topology import Topology
-from cluster.membership.gossip import NEWS, PeerNews
+from cluster.membership.gossip import NEWS, PeerGossip
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.timing import Timing
 from cluster.raft.types import NodeId
@@ -28,7 +28,7 @@ class Told:
         )
         self.topology = Topology(config, founding_of(((1, 2, 3),), [1, 2, 3]))
         self.clocks = PeerClocks(ManualClock())
-        self.news = PeerNews(self.topology, self.clocks, ManualClock(), Timing())
+        self.news = PeerGossip(self.topology, self.clocks, ManualClock(), Timing())
 
     def tell(self, other: "Told") -> None:
         message = packed_and_back(self.news.tell())

@@ -82,7 +82,7 @@ def test_few_orders_can_be_posted_together(runs):
 def test_a_commit_makes_changes_and_posts_or_nothing(runs):
     key = KEYS[1]
     commit = wire.Commit(
-        NS, 1, (wire.Expected(key, 0),), (KvIncr(NS, key),), (KvIncr(NS, KEYS[2]),)
+        NS, 1, (wire.ExpectedVersion(key, 0),), (KvIncr(NS, key),), (KvIncr(NS, KEYS[2]),)
     )
     assert runs.ask(commit._replace(slot=2)).reason == Reason.WRONG_ROUTING_KEY
     assert runs.ask(commit).commit_index == runs.ask(KvGet(NS, key)).version

@@ -4,13 +4,13 @@ from random import Random
 
 import pytest
 
-from cluster.gate.ask import Ask, Asker
+from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.primitives.kv.queries import GET
 from cluster.raft import messages
+from cluster.raft.heartbeats import NodeHeartbeats
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.pulses import Pulses
 from cluster.state.commands import encode_entry
-from flo.wire.messages.run import RunTake, Served, Tasks
+from flo.wire.messages.run import RunTake, ServedFunction, Tasks
 from tests.support.memory_files import Crash
 from tests.unit.node.pulses_kit import STEP_S, Idle
 
@@ -46,10 +46,10 @@ def test_a_write_wakes_one_partition_and_reaches_every_state():
 def test_a_forwarded_call_that_waits_without_a_try_ends_on_time():
     idle = Idle()
     (leader,) = idle.leaders()
-    take = RunTake(b"ns", 0, (Served(b"f"),), b"worker", wait_ms=100)
+    take = RunTake(b"ns", 0, (ServedFunction(b"f"),), b"worker", wait_ms=100)
     for _ in range(3):  # The first one opens a session, which wakes the partition.
         answers = []
-        idle.nodes[leader % 3 + 1].ask(Ask(take, None, Asker()), answers.append)
+        idle.nodes[leader % 3 + 1].ask(ClientRequest(take, None, ProtocolLimits()), answers.append)
         idle.run(0.2)
         assert answers == [Tasks(())]
         idle.run(0.4)
@@ -206,7 +206,7 @@ def test_after_any_faults_all_agree_on_their_leaders_and_sleep(seed):
 
 @pytest.mark.parametrize("fields", [[1], [1, None], [1, -1], ["a", 1], [1, True]])
 def test_a_malformed_pulse_is_refused(fields):
-    pulses = Pulses()
+    pulses = NodeHeartbeats()
     pulses.connected(2)
     with pytest.raises(MalformedMessageError):
         pulses.receive(2, [messages.PULSE, *fields])

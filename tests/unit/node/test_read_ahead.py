@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cluster.partition.replica import Replica
-from cluster.partition.store_pace import Rest, StorePace
+from cluster.partition.store_throttle import StoreCooldown, StoreThrottle
 from cluster.primitives.table import new_machine
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import LmdbStore
@@ -44,7 +44,9 @@ def test_it_depends_on_all_states_and_the_size_of_rows(
         with store.write() as txn:
             txn.put(Table.KV, b"key", bytes(value_bytes))
         store.read_ahead.note_replay(is_on=is_replay)
-        replica = Replica(store, new_machine(), pace=StorePace(1 << 20, ManualClock(), Rest()))
+        replica = Replica(
+            store, new_machine(), pace=StoreThrottle(1 << 20, ManualClock(), StoreCooldown())
+        )
         with closing(replica), replica.view() as (txn, _):
             for _ in range(20):
                 txn.get(Table.KV, b"key")

@@ -3,8 +3,8 @@
 import pytest
 
 from cluster.storage.records import NOOP_KIND
-from cluster.upkeep.reclaiming import SHRUNK_FOR_S, Reclaiming
-from cluster.upkeep.space import Space
+from cluster.upkeep.reclaiming import SHRUNK_FOR_S, SpaceReclaimer
+from cluster.upkeep.space import SpaceUsage
 from tests.unit.node.compaction_kit import Keeper
 
 MIB = 1 << 20
@@ -16,8 +16,8 @@ class Node(Keeper):
     def __init__(self, hand_over=lambda _: False):
         super().__init__()
         self.write(8 << 10, 0, 1)
-        self.spaces = [Space(), Space()]
-        self.reclaiming = Reclaiming(
+        self.spaces = [SpaceUsage(), SpaceUsage()]
+        self.reclaiming = SpaceReclaimer(
             self.node.partitions, self.compaction, self.cluster.clock, hand_over, lambda: None
         )
         self.reclaiming.space_of = lambda partition: self.spaces[partition.partition_id]
@@ -25,12 +25,12 @@ class Node(Keeper):
     def replace(self, partition):
         super().replace(partition)
         live = self.spaces[partition].live_bytes
-        self.spaces[partition] = Space(live, live, live)
+        self.spaces[partition] = SpaceUsage(live, live, live)
 
     def last(self, seconds, *sizes):
         """`sizes`: file and live data of each partition, in MiB."""
         for number, (file, live) in enumerate(sizes):
-            self.spaces[number] = Space(file * MIB, live * MIB)
+            self.spaces[number] = SpaceUsage(file * MIB, live * MIB)
         until = self.cluster.clock.monotonic() + seconds
         while self.cluster.clock.monotonic() < until:
             self.reclaiming.tick()
@@ -97,10 +97,10 @@ def test_a_small_old_loss_does_not_shorten_the_wait_of_another_state():
 
 def test_a_request_adds_to_a_round_that_is_under_way():
     node = Node()
-    node.spaces = [Space(200 * MIB, MIB), Space()]
+    node.spaces = [SpaceUsage(200 * MIB, MIB), SpaceUsage()]
     node.reclaiming.compact_all()
     node.reclaiming.tick()
-    node.spaces[1] = Space(200 * MIB, 150 * MIB)
+    node.spaces[1] = SpaceUsage(200 * MIB, 150 * MIB)
     node.reclaiming.compact_all()
     node.last(5)
     assert node.replaced == [0, 1]
@@ -116,7 +116,7 @@ def test_a_request_reports_a_stopped_replica():
 
 def staged(node):
     """Partition 0 has its copy, and the next tick may stop its replica."""
-    node.spaces[0] = Space(200 * MIB, MIB)
+    node.spaces[0] = SpaceUsage(200 * MIB, MIB)
     node.reclaiming.compact_all()
     while not node.snapshots(0).is_staged:
         node.reclaiming.tick()

@@ -4,7 +4,15 @@ import json
 
 import pytest
 
-from cluster.findings.cluster_view import Affected, Busy, Known, Node, Partition, Replica, Vitals
+from cluster.findings.cluster_view import (
+    AffectedObject,
+    BusyPartition,
+    ClusterView,
+    Node,
+    NodeHealth,
+    Partition,
+    Replica,
+)
 from cluster.findings.table import TABLE, find
 from cluster.services.authorization import without_names
 
@@ -13,16 +21,16 @@ NAME = "payroll"
 
 @pytest.mark.parametrize("is_reworded", [False, True])
 def test_no_finding_shows_a_name(is_reworded):
-    vitals = Vitals(
-        busy=(Busy(0, 1, 1, NAME),),
+    vitals = NodeHealth(
+        busy=(BusyPartition(0, 1, 1, NAME),),
         unserved=1,
         contested=1,
         blocked=1,
-        affected=tuple(Affected(row.code, NAME, NAME, NAME, 1) for row in TABLE),
-        **{field: NAME for field in Vitals._fields if field.endswith("_names")},
+        affected=tuple(AffectedObject(row.code, NAME, NAME, NAME, 1) for row in TABLE),
+        **{field: NAME for field in NodeHealth._fields if field.endswith("_names")},
     )
     partitions = [Partition(0, 1, (Replica(1, broken=f"CorruptState: key {NAME}"),))]
-    found = find(Known([Node(1, vitals=vitals)], partitions))
+    found = find(ClusterView([Node(1, vitals=vitals)], partitions))
     named = [each for each in found if NAME in each.sentence and not each.names]
     assert len(named) == 5
     if is_reworded:

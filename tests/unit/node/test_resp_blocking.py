@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.partition.waiting import Waiting
-from cluster.primitives.kv.kept import LIST
+from cluster.partition.waiting import BlockedCalls
+from cluster.primitives.kv.retained_versions import LIST
 from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.primitives.table import FAILS
 from cluster.storage.wal_config import WalConfig
@@ -156,7 +156,7 @@ def test_no_wake_up_is_lost_and_no_element(cluster, seed):
 
 
 def test_a_push_looks_only_at_the_pop_that_it_wakes():
-    waiting = Waiting(2000)
+    waiting = BlockedCalls(2000)
     made = [Looked(str(n), *wait_topics(LIST, [b"all", b"%d" % n], b"")) for n in range(2000)]
     for each in made:
         waiting.park(each)

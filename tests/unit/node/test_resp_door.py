@@ -5,15 +5,15 @@ from random import Random
 import pytest
 
 from cluster.config.node import NodeConfig
-from cluster.doors.door import Replied
-from cluster.doors.resp.client import Server
-from cluster.doors.resp.door import RespDoor
-from cluster.doors.resp.errors import not_served
-from cluster.doors.resp.table import GROUPS
 from cluster.gate import refusals
 from cluster.gate.callers import Origin
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from cluster.primitives.redis.replies import bulks
+from cluster.protocols.handler import DirectReply
+from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.errors import not_served
+from cluster.protocols.resp.handler import RespHandler
+from cluster.protocols.resp.table import GROUPS
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.core import KvGet
 from flo.wire.messages.redis import RedisRead, RedisReplies, RedisWrite
@@ -35,8 +35,8 @@ class Connection:
     def __init__(self):
         self.cluster = SmallCluster(wal_config=WalConfig(segment_bytes=8 << 20))
         config = NodeConfig("unused", partition_count=4, redis_databases={5: "cache"})
-        self.caller = Gate().enter("resp", Origin("127.0.0.1"))
-        self.door = RespDoor(
+        self.caller = AccessGate().enter("resp", Origin("127.0.0.1"))
+        self.door = RespHandler(
             Server(config, self.cluster.clock, Random(0)), self.cluster.nodes[1].router, self
         )
         self.room = 1 << 30
@@ -53,7 +53,7 @@ class Connection:
         self.door.begin_anew()
         while data or self.door.has_backlog:
             for item in self.door.receive(data):
-                if isinstance(item, Replied):
+                if isinstance(item, DirectReply):
                     replies += item.answer
                 else:
                     self.requests.append(type(item.body))

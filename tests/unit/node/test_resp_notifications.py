@@ -5,11 +5,11 @@ from random import Random
 import pytest
 
 from cluster.config.node import NodeConfig
-from cluster.doors.resp.client import Server
-from cluster.doors.resp.door import RespDoor
 from cluster.gate import refusals
 from cluster.primitives.redis.replies import bulks
 from cluster.primitives.redis.running import homes
+from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.handler import RespHandler
 from cluster.routing.notifications import Notifications
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.redis import DATABASES
@@ -36,8 +36,8 @@ class Node:
         server = Server(config, self.cluster.clock, Random(0), broadcast)
         self.client = Connection(self.cluster)
         self.caller, self.client.router = self.client.caller, self
-        self.client.door = RespDoor(server, self.node.router, self.client)
-        RespDoor(server, self.node.router, self).receive(bulks([b"PSUBSCRIBE", b"*"]))
+        self.client.door = RespHandler(server, self.node.router, self.client)
+        RespHandler(server, self.node.router, self).receive(bulks([b"PSUBSCRIBE", b"*"]))
 
     def __call__(self, *commands, instead=()):
         """`instead` has answers for the next requests; None lets one run."""

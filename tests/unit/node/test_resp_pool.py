@@ -1,11 +1,11 @@
 """Commands of several Redis clients in one request."""
 
 from cluster.config.node import Limits
-from cluster.doors.resp.client import Space
-from cluster.doors.resp.in_flight import InFlight
-from cluster.doors.resp.pool import JOINED_MAX, Pool
-from cluster.doors.resp.steps import request
 from cluster.gate.refusals import TOO_MANY_CALLS
+from cluster.protocols.resp.batcher import JOINED_MAX, CommandBatcher
+from cluster.protocols.resp.client import Keyspace
+from cluster.protocols.resp.in_flight import InFlight
+from cluster.protocols.resp.steps import request
 from flo.wire.resp import decode_reply
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.state.redis_bench import words_of
@@ -14,10 +14,10 @@ from tests.unit.state.redis_bench import words_of
 def answers_to(cluster, *commands):
     """Each command begins with the number of its database."""
     node, answers = cluster.nodes[1], [[] for _ in commands]
-    pool = Pool(node.router, node.callbacks.append, InFlight(node.dispatcher))
+    pool = CommandBatcher(node.router, node.callbacks.append, InFlight(node.dispatcher))
     for command, given in zip(commands, answers, strict=True):
         number, *words = words_of(command)
-        space = Space(b"redis" + number, len(cluster.replicas))
+        space = Keyspace(b"redis" + number, len(cluster.replicas))
         pool.run(
             request(space, space.partition, tuple(words), writes=words[0] != b"GET"), given.append
         )

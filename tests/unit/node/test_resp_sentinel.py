@@ -6,15 +6,15 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.config.node import ConfigError, NodeConfig
-from cluster.doors.resp.client import Server
-from cluster.doors.resp.door import RespDoor
-from cluster.doors.resp.masters import Masters, NodeState, View
-from cluster.doors.resp.sentinel_events import SWITCH_DELAY_S, SentinelEvents
 from cluster.gate.callers import Origin
-from cluster.gate.gate import Gate
+from cluster.gate.gate import AccessGate
 from cluster.levels import NEWEST
 from cluster.primitives.redis.replies import bulks
-from flo.cli.config.load import Given, load
+from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.handler import RespHandler
+from cluster.protocols.resp.masters import Masters, NodeState, View
+from cluster.protocols.resp.sentinel_events import SWITCH_DELAY_S, SentinelEvents
+from flo.cli.config.load import SettingSources, load
 from flo.cli.config.table import TABLES
 from flo.cli.node import build_config
 from flo.wire.resp import decode_reply
@@ -35,8 +35,8 @@ class Connection:
     def __init__(self, dialled="127.0.0.1:9000", **settings):
         cluster = SmallCluster()
         self.server = Server(NodeConfig("unused", **settings), cluster.clock, Random(0))
-        self.caller = Gate().enter("resp", Origin("127.0.0.1"))
-        self.door = RespDoor(self.server, cluster.nodes[1].router, self)
+        self.caller = AccessGate().enter("resp", Origin("127.0.0.1"))
+        self.door = RespHandler(self.server, cluster.nodes[1].router, self)
         self.dialled, self.messages = dialled, []
 
     def address(self, end):
@@ -159,7 +159,7 @@ def test_the_address_is_one_that_the_client_can_reach(settings, dialled, told):
 
 
 def test_the_name_is_a_setting():
-    chosen = load(TABLES, Given({}, {"FLO_REDIS_MASTER_NAME": "jobs"}, None))
+    chosen = load(TABLES, SettingSources({}, {"FLO_REDIS_MASTER_NAME": "jobs"}, None))
     send = Connection(redis_master_name=build_config(chosen).redis_master_name)
     assert (send(ASK), send.described("SENTINEL MASTERS", "name")) == (None, ["jobs"])
     for each in ("MASTER", "REPLICAS", "SENTINELS", "CKQUORUM"):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.backup.holds import APPEND, HOLD
+from cluster.backup.write_barriers import APPEND, HOLD
 from cluster.primitives.redis.running import homes
 from cluster.state.commands import encode_entry
 from cluster.storage.wal_config import WalConfig
@@ -16,7 +16,7 @@ LONG = ["EVAL", "for _ = 1, 200 do redis.call('incr', 'n') end return 1", 0]
 @pytest.fixture
 def cluster(monkeypatch):
     """Each reading of its clock takes `step_s`, and scripts read it however fast they run."""
-    monkeypatch.setattr("cluster.primitives.redis.stopwatch.SAMPLE_S", 0.0)
+    monkeypatch.setattr("cluster.primitives.redis.scripts.stopwatch.SAMPLE_S", 0.0)
     cluster = SmallCluster(owners=(1,) * 4, nodes=(1,), wal_config=WalConfig(segment_bytes=8 << 20))
     cluster.clock.step_s = 0.0
     read = cluster.clock.monotonic

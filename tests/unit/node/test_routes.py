@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.routing.calls import Call
 from cluster.routing.deadlines import Deadlines
-from cluster.services.routes import NAMES_MAX, Homes
+from cluster.services.routes import NAMES_MAX, PartitionLookupCache
 from flo.wire.routing import partition_of
 from tests.unit.node.kit import Calls
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def test_a_remembered_partition_is_that_of_the_hash() -> None:
-    homes = Homes(64)
+    homes = PartitionLookupCache(64)
     names = [(b"a", b"bc"), (b"ab", b"c"), (b"a", b"{tag}1"), (b"a", b"long" * 100)]
     for namespace, name in names * 2:
         assert homes.partition_of(namespace, name) == partition_of(namespace, name, 64)
@@ -21,7 +21,7 @@ def test_a_remembered_partition_is_that_of_the_hash() -> None:
 
 
 def test_only_so_many_names_are_remembered() -> None:
-    homes = Homes(8)
+    homes = PartitionLookupCache(8)
     for number in range(NAMES_MAX + 1):
         homes.partition_of(b"ns", b"%d" % number)
     assert 0 < len(homes.known) <= NAMES_MAX

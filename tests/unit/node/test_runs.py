@@ -43,7 +43,9 @@ def test_a_function_has_256_sets_of_labels(runs):
 
 def test_an_idle_take_writes_no_entry_and_any_of_its_functions_wakes_it(runs):
     runs.define(b"g")
-    take = wire.RunTake(NS, 1, (wire.Served(b"f"), wire.Served(b"g")), b"w", wait_ms=5000)
+    take = wire.RunTake(
+        NS, 1, (wire.ServedFunction(b"f"), wire.ServedFunction(b"g")), b"w", wait_ms=5000
+    )
     for name in (b"f", b"g"):
         before = runs.partition(1).commands_applied
         waiting = runs.cluster.start(take)
@@ -59,7 +61,7 @@ def test_the_start_of_an_event_shares_its_entry_with_a_waiting_take(runs):
     runs.held()  # This opens the session.
     waiting = runs.cluster.start(runs.taking(wait_ms=5000))
     start = runs.starting(labels=(mark(AFTER_MARK, "0"),))
-    refused = SystemCommit(NS, 1, (wire.Expected(b"cursor", 7),), posts=(start,))
+    refused = SystemCommit(NS, 1, (wire.ExpectedVersion(b"cursor", 7),), posts=(start,))
     assert runs.ask(refused).reason == Reason.CAS_MISMATCH
     assert not waiting.given
     index = runs.partition(1).replica.applied_index

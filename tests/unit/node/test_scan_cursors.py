@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from cluster.levels import MACHINES
-from cluster.routing import kept_cursors
-from cluster.routing.kept_cursors import RESTARTS_MAX, Place
+from cluster.routing import cursor_cache
+from cluster.routing.cursor_cache import RESTARTS_MAX, ScanPosition
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX, V2_CURSOR_BYTES_MAX
 from flo.wire.messages.core import KvPut, KvScan
 from flo.wire.status import Reason
@@ -111,9 +111,9 @@ def test_no_node_keeps_the_cursors_of_collections(cluster, add, scan):
 
 
 def test_a_fast_scan_pushes_out_no_slow_one_but_unfinished_ones_do(cluster, monkeypatch):
-    monkeypatch.setattr(kept_cursors, "KEPT_MAX", 5)
+    monkeypatch.setattr(cursor_cache, "KEPT_MAX", 5)
     one, two, three = (cluster.nodes[node].parts.cursors for node in DOORS)
-    place = Place(b"redis0", 0, b"k")
+    place = ScanPosition(b"redis0", 0, b"k")
     slow, abandoned = one.make(place), one.make(place)
     for _ in range(20):
         assert two.find(two.make(place)) == place

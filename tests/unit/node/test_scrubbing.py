@@ -9,7 +9,7 @@ from cluster.primitives.kv import keyspace
 from cluster.state.checksum import seal
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
-from cluster.upkeep.scrubbing import FIRST_WITHIN_S, PASS_EVERY_S, STEP_EVERY_S, Scrubbing
+from cluster.upkeep.scrubbing import FIRST_WITHIN_S, PASS_EVERY_S, STEP_EVERY_S, Scrubber
 from tests.support.memory_store import MemoryStore
 from tests.unit.node.compaction_kit import Keeper
 
@@ -19,7 +19,7 @@ def test_a_pass_finds_any_damaged_row_and_stops_only_its_replica(row):
     keeper = Keeper()
     partitions, clock = keeper.node.partitions, keeper.cluster.clock
     running = {2}
-    scrubbing = Scrubbing(partitions, clock, Random(row), lambda node, _: node in running)
+    scrubbing = Scrubber(partitions, clock, Random(row), lambda node, _: node in running)
 
     def scrub(after_s):
         clock.advance(after_s)

@@ -9,7 +9,7 @@ from itertools import count
 import pytest
 
 from cluster.assembly.lost_log import open_data
-from cluster.control.set_aside import set_aside
+from cluster.control.quarantine import set_aside
 from cluster.errors import LogLostError, StartError
 from cluster.storage.records import NOOP_KIND
 from cluster.storage.sealed_files import DataDirectoryError

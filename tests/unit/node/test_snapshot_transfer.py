@@ -18,7 +18,7 @@ from cluster.storage.snapshots import (
     Copy,
     DiskSnapshots,
     FileIncoming,
-    Incoming,
+    IncomingSnapshot,
     SnapshotInfo,
     Snapshots,
     Source,
@@ -64,7 +64,7 @@ def stored(snapshots: Snapshots, content: bytes, *, index: int = BASE) -> Snapsh
     return info
 
 
-def content_of(incoming: Incoming) -> bytes:
+def content_of(incoming: IncomingSnapshot) -> bytes:
     if isinstance(incoming, FileIncoming):
         return incoming.path.read_bytes()
     assert isinstance(incoming, MemoryIncoming)
@@ -91,7 +91,7 @@ class Ends:
         cluster.run((1, 3), ticking=())
         assert cluster[1].group.needing_snapshot == [3]
         self.has_room = True
-        self.completed: list[Incoming] = []
+        self.completed: list[IncomingSnapshot] = []
         self.transfers: list[SnapshotTransfer] = []
         self.to_follower: list[Message] = []
         self.to_leader: list[Message] = []
@@ -574,15 +574,15 @@ class FullDisk:
     def open(self) -> Source:
         raise AssertionError("nothing is sent from here")
 
-    def receive(self, info: SnapshotInfo) -> Incoming:
+    def receive(self, info: SnapshotInfo) -> IncomingSnapshot:
         incoming = self._inner.receive(info)
         return FullIncoming(self, incoming) if self.is_full else incoming
 
 
 class FullIncoming:
-    """See `Incoming`."""
+    """See `IncomingSnapshot`."""
 
-    def __init__(self, disk: FullDisk, inner: Incoming) -> None:
+    def __init__(self, disk: FullDisk, inner: IncomingSnapshot) -> None:
         self._disk = disk
         self._inner = inner
         self.info = inner.info

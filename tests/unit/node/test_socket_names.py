@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cluster.doors.connection import address_of
+from cluster.protocols.connection import address_of
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,9 @@ from random import Random
 
 import pytest
 
-from cluster.doors.resp.steps import ASKER
-from cluster.gate.ask import Ask
+from cluster.gate.request import ClientRequest
 from cluster.partition.staging import PART_BYTES
+from cluster.protocols.resp.steps import ASKER
 from cluster.state.packing import pack
 from cluster.state.store import Table
 from cluster.storage.wal_config import WalConfig
@@ -58,7 +58,7 @@ class Slow(Idle):
     def start(self, node, partition, commands, kind=RedisWrite):
         answers = []
         body = kind(HOMES[partition], partition, TAGGED | ATOMIC, pack(commands))
-        self.nodes[node].ask(Ask(body, None, ASKER), answers.append)
+        self.nodes[node].ask(ClientRequest(body, None, ASKER), answers.append)
         return answers
 
     def wait(self, answers):

@@ -5,9 +5,9 @@ from collections.abc import Callable
 from typing import cast
 
 from cluster.config.node import Limits
-from cluster.doors.client_connection import ClientConnection
-from cluster.doors.gateway import Gateway
-from cluster.doors.intake import Intake
+from cluster.protocols.client_connection import ClientConnection
+from cluster.protocols.gateway import Gateway
+from cluster.protocols.request_scheduler import RequestScheduler
 from tests.unit.node.gateway_kit import ScriptedRouter, get
 
 STALL_S = 30.0
@@ -90,7 +90,7 @@ class Stalled:
         loop = cast("asyncio.AbstractEventLoop", self.loop)
         self.gateway = Gateway(self.router, limits, loop)
         # By the real clock, a pass would be over whenever this process loses the processor.
-        self.gateway.intake = Intake(
+        self.gateway.intake = RequestScheduler(
             loop, bytes_max=limits.requests_bytes_max, stall_s=STALL_S, clock=self.loop.time
         )
         self.transport = FakeTransport()

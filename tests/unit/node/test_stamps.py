@@ -3,13 +3,13 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster.partition.stamps import Stamps
+from cluster.partition.timestamps import LeaderTimestamps
 from tests.unit.node.kit import ManualClock
 
 
 def test_a_stamp_is_the_wall_clock_when_that_is_ahead() -> None:
     clock = ManualClock()
-    stamps = Stamps(clock)
+    stamps = LeaderTimestamps(clock)
     assert stamps.now_ms() == clock.wall_now_ms
     clock.advance(1.5)
     assert stamps.now_ms() == clock.wall_now_ms
@@ -19,7 +19,7 @@ def test_a_stamp_is_the_wall_clock_when_that_is_ahead() -> None:
 
 def test_time_goes_on_at_half_speed_when_the_wall_clock_jumps_back() -> None:
     clock = ManualClock()
-    stamps = Stamps(clock)
+    stamps = LeaderTimestamps(clock)
     last_ms = clock.wall_now_ms
     stamps.follow(last_ms)
     clock.wall_now_ms -= 3_600_000
@@ -29,7 +29,7 @@ def test_time_goes_on_at_half_speed_when_the_wall_clock_jumps_back() -> None:
 
 def test_an_hour_ahead_is_made_up_for_in_two_hours() -> None:
     clock = ManualClock()
-    stamps = Stamps(clock)
+    stamps = LeaderTimestamps(clock)
     clock.wall_now_ms += 3_600_000
     stamps.follow(stamps.now_ms())
     clock.advance(2.0)
@@ -46,7 +46,7 @@ def test_an_hour_ahead_is_made_up_for_in_two_hours() -> None:
 
 def test_a_stamp_of_another_leader_that_is_ahead_is_not_undercut() -> None:
     clock = ManualClock()
-    stamps = Stamps(clock)
+    stamps = LeaderTimestamps(clock)
     ahead_ms = clock.wall_now_ms + 60_000
     stamps.follow(ahead_ms)
     clock.advance(1.0)
@@ -55,7 +55,7 @@ def test_a_stamp_of_another_leader_that_is_ahead_is_not_undercut() -> None:
 
 def test_an_old_stamp_changes_nothing() -> None:
     clock = ManualClock()
-    stamps = Stamps(clock)
+    stamps = LeaderTimestamps(clock)
     stamps.follow(clock.wall_now_ms + 60_000)
     before_ms = stamps.now_ms()
     stamps.follow(clock.wall_now_ms - 60_000)
@@ -65,7 +65,7 @@ def test_an_old_stamp_changes_nothing() -> None:
 def test_a_stamp_between_the_last_and_now_does_not_turn_the_clock_back() -> None:
     """A new leader applies entries that its predecessor wrote meanwhile."""
     clock = ManualClock()
-    stamps = Stamps(clock)
+    stamps = LeaderTimestamps(clock)
     base_ms = clock.wall_now_ms + 60_000
     stamps.follow(base_ms)
     clock.advance(10.0)
@@ -76,7 +76,7 @@ def test_a_stamp_between_the_last_and_now_does_not_turn_the_clock_back() -> None
 def test_following_every_stamp_loses_no_time() -> None:
     """Otherwise turns of 1.9 ms would count for nothing, and leases would never end."""
     clock = ManualClock()
-    stamps = Stamps(clock)
+    stamps = LeaderTimestamps(clock)
     first_ms = clock.wall_now_ms
     stamps.follow(first_ms)
     clock.wall_now_ms -= 3_600_000
@@ -93,7 +93,7 @@ def test_following_every_stamp_loses_no_time() -> None:
 )
 def test_timestamps_never_go_below_a_followed_one(steps: list[tuple[float, int, bool]]) -> None:
     clock = ManualClock()
-    stamps = Stamps(clock)
+    stamps = LeaderTimestamps(clock)
     followed_ms = 0
     for seconds, wall_jump_ms, follows in steps:
         clock.advance(seconds)

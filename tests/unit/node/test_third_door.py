@@ -4,9 +4,9 @@ It is all that another protocol needs: nothing in `cluster/` knows of it.
 """
 
 from cluster.config.node import Limits
-from cluster.doors.connection import Introduction
-from cluster.doors.door import Received, Replied
-from cluster.gate.ask import Asker
+from cluster.gate.request import ProtocolLimits
+from cluster.protocols.connection import ClientIdentity
+from cluster.protocols.handler import DirectReply, ReceivedRequest
 from flo.wire.errors import ProtocolError
 from flo.wire.messages import core as wire
 from flo.wire.rules import checked
@@ -14,13 +14,13 @@ from flo.wire.status import Refusal
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.node.small_gateway import small_client
 
-LINES = Asker(answer_bytes_max=1000)
+LINES = ProtocolLimits(answer_bytes_max=1000)
 LINE_BYTES_MAX = 1000
 NAMESPACE = b"default"
 
 
 class LineDoor:
-    """`set KEY VALUE`, `get KEY`, `keys`, each answered by a line; implements `Door`."""
+    """`set KEY VALUE`, `get KEY`, `keys`, each answered by a line; implements `ProtocolHandler`."""
 
     def __init__(self, limits):
         self.value_bytes_max = limits.value_bytes_max
@@ -33,7 +33,7 @@ class LineDoor:
     def receive(self, data):
         *lines, self.line = (self.line + data).split(b"\n")
         if len(self.line) > LINE_BYTES_MAX:
-            return [Replied(b"too long\n", close="its line is too long")]
+            return [DirectReply(b"too long\n", close="its line is too long")]
         return [self.read(line.split()) for line in lines]
 
     def read(self, words):
@@ -45,14 +45,14 @@ class LineDoor:
             case [b"keys"]:
                 body = wire.KvScan(NAMESPACE, b"", limit=2, keys_only=True)
             case [b"quit"]:
-                return Replied(b"bye\n", close="it said quit")
+                return DirectReply(b"bye\n", close="it said quit")
             case _:
-                return Replied(b"unknown command\n")
+                return DirectReply(b"unknown command\n")
         try:
             body = checked(body, self.value_bytes_max)
         except ProtocolError as error:
-            return Replied(self.write(error.refusal))
-        return Received(body, None, LINES, self.write)
+            return DirectReply(self.write(error.refusal))
+        return ReceivedRequest(body, None, LINES, self.write)
 
     def write(self, answer):
         match answer:
@@ -69,7 +69,7 @@ class LineDoor:
         return self.write(refusal)
 
     def introduce(self):
-        return Introduction("lines")
+        return ClientIdentity("lines")
 
 
 async def talk(*sent, limits=None):

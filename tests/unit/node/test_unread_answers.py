@@ -5,12 +5,12 @@ from functools import partial
 import pytest
 
 from cluster.config.node import Limits
-from cluster.doors.client_answers import ClientAnswers
-from cluster.doors.door import Received
 from cluster.gate.admission import Admission
-from cluster.gate.ask import Asker
-from cluster.gate.gate import Gate
-from cluster.util.byte_budget import Room
+from cluster.gate.gate import AccessGate
+from cluster.gate.request import ProtocolLimits
+from cluster.protocols.client_responses import ClientResponses
+from cluster.protocols.handler import ReceivedRequest
+from cluster.util.byte_budget import ByteBudget
 from flo.wire import OPS, Refusal, Status
 from flo.wire.connection import encode_answer
 from flo.wire.frames import RESPONSE_HEADER
@@ -37,7 +37,7 @@ class FullNode:
         self.loop = Loop()
         self.router = None
         self.is_stopping = False
-        self.unread = Room(1)
+        self.unread = ByteBudget(1)
 
     def has_room(self, nbytes):
         return False
@@ -68,14 +68,14 @@ def test_reads_are_refused_and_writes_run_when_too_much_is_unread(op):
     if answer is None:
         return
     hooks = {"on_flush": list, "on_stall": list, "on_silence": list}
-    answers = ClientAnswers(FullNode(), Transport(), Gate().own_caller("flo"), **hooks)
+    answers = ClientResponses(FullNode(), Transport(), AccessGate().own_caller("flo"), **hooks)
     assert answers.has_room(16 << 10), "a client with nothing unread gets short answers"
     answers.reply(bytes(16 << 10))
     # Compiled code checks the types of the names that it needs to give a task back.
     fields = (b"" if name in ("namespace", "worker") else 0 for name in op.request._fields)
     body = tuple.__new__(op.request, fields)
     encode = partial(encode_answer, revision, 1, op)
-    answers.run(Received(body, None, Asker(), encode), Router(answer))
+    answers.run(ReceivedRequest(body, None, ProtocolLimits(), encode), Router(answer))
     _, slot = answers._slots
     status = RESPONSE_HEADER.unpack(slot.frame[: RESPONSE_HEADER.size])[5]
     of_node = ("cluster.partition_table", "cluster.status", "secret.seal", "secret.open")
@@ -106,7 +106,7 @@ def test_a_long_answer_counts_until_its_end_and_an_excess_one_is_in_a_file(tmp_p
     hooks = {"on_flush": list, "on_stall": list, "on_silence": list}
     for kind in (bytes, memoryview):
         transport = SlowTransport()
-        answers = ClientAnswers(node, transport, Gate().own_caller("flo"), **hooks)
+        answers = ClientResponses(node, transport, AccessGate().own_caller("flo"), **hooks)
         answers.reply(answer)
         answers.flush()
         assert (type(transport.data), bytes(transport.data)) == (kind, answer)

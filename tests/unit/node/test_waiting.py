@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster.config.node import Limits
-from cluster.partition.waiting import Waiting
+from cluster.partition.waiting import BlockedCalls
 from flo.wire.messages.core import (
     Body,
     CallContext,
@@ -25,7 +25,7 @@ from tests.unit.node.waiting_kit import Looked, Sleeper
 NS = b"default"
 
 
-def sleepers(waiting: Waiting, count: int, *, is_write: bool = True) -> list[Sleeper]:
+def sleepers(waiting: BlockedCalls, count: int, *, is_write: bool = True) -> list[Sleeper]:
     made = [Sleeper(str(n), b"t", is_write=is_write) for n in range(count)]
     order: list[str] = []
     for each in made:
@@ -36,20 +36,20 @@ def sleepers(waiting: Waiting, count: int, *, is_write: bool = True) -> list[Sle
 
 class TestWaiting:
     def test_writes_wake_in_order_up_to_the_number_served(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         made = sleepers(waiting, 4)
         waiting.wake({b"t": 2, b"other": 5})
         assert made[0].order == ["0", "1"]
         assert len(waiting) == 2
 
     def test_all_reads_of_a_topic_are_woken(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         made = sleepers(waiting, 4, is_write=False)
         waiting.wake({b"t": 1})
         assert made[0].order == ["0", "1", "2", "3"]
 
     def test_call_woken_for_nothing_keeps_its_place(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         made = sleepers(waiting, 3)
         waiting.wake({b"t": 2})
         waiting.park(made[1])
@@ -58,7 +58,7 @@ class TestWaiting:
         assert made[0].order == ["0", "1", "0", "1", "2"]
 
     def test_a_wider_topic_wakes_each_narrow_one(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         first, second = Sleeper("a", b"g1", b"s"), Sleeper("b", b"g1", b"s")
         other = Sleeper("c", b"g2", b"s")
         for each in (first, second, other):
@@ -70,7 +70,7 @@ class TestWaiting:
 
     def test_calls_of_one_line_share_the_number_served(self) -> None:
         """Each of them can also be woken by its own topic."""
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         order: list[str] = []
         for name, line in (("d", b"g1"), ("c", b"g1"), ("b", b"g2"), ("a", b"g1")):
             call = Sleeper(name, line + name.encode(), line, b"s")
@@ -85,7 +85,7 @@ class TestWaiting:
         assert len(waiting) == 0
 
     def test_cancelled_call_is_not_woken(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         made = sleepers(waiting, 2)
         waiting.cancel(made[0])
         waiting.wake({b"t": 1})
@@ -94,7 +94,7 @@ class TestWaiting:
         assert len(waiting) == 0
 
     def test_call_ends_at_its_deadline(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         short, long = Sleeper("short", b"t", until=5.0), Sleeper("long", b"t", until=6.0)
         for each in (long, short):
             waiting.park(each)
@@ -102,12 +102,12 @@ class TestWaiting:
         assert (short.heard, long.heard) == (["over"], [])
 
     def test_number_of_parked_calls_is_limited(self) -> None:
-        waiting = Waiting(1)
+        waiting = BlockedCalls(1)
         assert waiting.park(Sleeper("a", b"t"))
         assert not waiting.park(Sleeper("b", b"t"))
 
     def test_call_parked_before_keeps_its_place_beyond_the_limit(self) -> None:
-        waiting = Waiting(1)
+        waiting = BlockedCalls(1)
         first = Sleeper("a", b"t")
         waiting.park(first)
         waiting.wake({b"t": 1})
@@ -116,7 +116,7 @@ class TestWaiting:
         assert not waiting.park(Sleeper("c", b"t"))
 
     def test_call_that_takes_nothing_has_the_tick_wake_the_next(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         made = sleepers(waiting, 3)
         waiting.wake({b"t": 1})
         waiting.wake_later(b"t")
@@ -127,7 +127,7 @@ class TestWaiting:
         assert made[0].order == ["0", "1"]
 
     def test_held_call_is_retried_by_the_tick_only(self) -> None:
-        waiting = Waiting(2)
+        waiting = BlockedCalls(2)
         made = sleepers(waiting, 1)
         held, more = Sleeper("held", b"h"), Sleeper("more", b"h")
         assert waiting.hold(held)
@@ -141,7 +141,7 @@ class TestWaiting:
         assert made[0].heard == []
 
     def test_held_call_can_be_cancelled_or_time_out(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         made = [Sleeper(str(n), b"t", until=5.0 + n) for n in range(3)]
         for each in made:
             waiting.hold(each)
@@ -154,7 +154,7 @@ class TestWaiting:
         assert made[2].heard == ["again"]
 
     def test_held_calls_are_retried_in_turn(self) -> None:
-        waiting = Waiting(1000)
+        waiting = BlockedCalls(1000)
         made = [Sleeper(str(n), b"t") for n in range(300)]
         for each in made:
             waiting.hold(each)
@@ -165,7 +165,7 @@ class TestWaiting:
         assert all(each.heard for each in made)
 
     def test_woken_call_knows_the_line_of_the_next(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         calls = [Sleeper(name, b"g" + name.encode(), b"g", b"s") for name in ("a", "b", "c")]
         for each in calls:
             waiting.park(each)
@@ -174,7 +174,7 @@ class TestWaiting:
         assert [each.line for each in calls] == [b"ga", b"g", b"g"]
 
     def test_wake_inspects_only_the_calls_it_wakes(self) -> None:
-        waiting = Waiting(100)
+        waiting = BlockedCalls(100)
         made = [Looked(str(n), b"t") for n in range(100)]
         for each in made:
             waiting.park(each)
@@ -182,7 +182,7 @@ class TestWaiting:
         assert sum(each.looks for each in made) <= 2
 
     def test_pending_wakes_are_dropped_when_leadership_ends(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         waiting.wake_later(b"t")
         waiting.take_all()
         made = sleepers(waiting, 1)
@@ -190,7 +190,7 @@ class TestWaiting:
         assert made[0].order == []
 
     def test_ended_calls_leave_no_memory(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         for number in range(5000):
             call = Sleeper(str(number), b"t%d" % number, b"s")
             waiting.park(call)
@@ -199,7 +199,7 @@ class TestWaiting:
         assert size < 1500
 
     def test_calls_move_to_a_new_leader_in_order(self) -> None:
-        waiting = Waiting(10)
+        waiting = BlockedCalls(10)
         made = sleepers(waiting, 3)
         waiting.wake({b"t": 1})
         waiting.park(made[0])

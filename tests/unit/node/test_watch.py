@@ -5,24 +5,24 @@ from __future__ import annotations
 import pytest
 
 from cluster.primitives.kv.removal import KEYS_PER_COMMAND
-from cluster.state.recent import Recent
+from cluster.state.recent import ChangeBuffer
 from flo.wire.messages.core import CallContext, KvDelete, KvPut, OpenSession, SessionOpened, Stored
 from flo.wire.messages.kv_watch import (
     KvChange,
     KvChanges,
     KvDeletePrefix,
-    KvPlace,
     KvPrefixDeleted,
     KvTtl,
     KvTtlLeft,
     KvWatch,
+    KvWatchCursor,
 )
 from flo.wire.routing import partition_of
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.small_cluster import Answers, SmallCluster
 
 NS = b"default"
-START = KvPlace(0, 0, 0, b"")
+START = KvWatchCursor(0, 0, 0, b"")
 # Key and prefix of a partition that node 1 leads.
 KEY = next(b"a/%d" % n for n in range(100) if partition_of(NS, b"a/%d" % n, 4) == 0)
 
@@ -86,14 +86,14 @@ class TestWaiting:
     ) -> None:
         """Else the client would go on from so far back that changes are forgotten."""
         recent = cluster.nodes[1].partitions[0].replica.recent
-        recent.written = Recent(8, recent.last)
+        recent.written = ChangeBuffer(8, recent.last)
         answers = wait(cluster, node, exact=exact, wait_ms=1000)
         other = next(b"b%d" % n for n in range(100) if partition_of(NS, b"b%d" % n, 4) == 0)
         for _ in range(5):
             version = put(cluster, other, b"v")
         assert not answers.given
         cluster.tick(1.1)
-        assert changes(answers).place == KvPlace(version - 1, version - 1, 0, None)
+        assert changes(answers).place == KvWatchCursor(version - 1, version - 1, 0, None)
 
 
 def test_a_longer_key_does_not_wake_the_watcher_of_a_key(cluster: SmallCluster) -> None:
@@ -118,9 +118,9 @@ def test_watching_ends_with_its_connection(cluster: SmallCluster) -> None:
 
 def test_a_place_of_another_cluster_is_no_place(cluster: SmallCluster) -> None:
     version = put(cluster, KEY, b"v")
-    answer = cluster.run(KvWatch(0, NS, b"a/", False, KvPlace(900, 900, 0, None)))
+    answer = cluster.run(KvWatch(0, NS, b"a/", False, KvWatchCursor(900, 900, 0, None)))
     assert answer == KvChanges(
-        True, False, KvPlace(version, version, 0, None), (KvChange(KEY, version, b"v"),)
+        True, False, KvWatchCursor(version, version, 0, None), (KvChange(KEY, version, b"v"),)
     )
 
 

@@ -12,9 +12,9 @@ from cluster.primitives.sizes import bytes_of
 from cluster.primitives.table import COMMANDS, rows_of, work_of
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.commands import Command, encode_entry
-from cluster.state.fields import Each, ListOf
+from cluster.state.fields import ListOf, SequenceOf
 from cluster.storage.wal_config import WalConfig
-from cluster.util.byte_budget import Room
+from cluster.util.byte_budget import ByteBudget
 from flo.wire.messages.core import KvPut, Stored
 from flo.wire.messages.kv import TxnBegin, TxnBegun, TxnCommit, TxnCommitted
 from flo.wire.messages.queue import QueueAck, QueueEnqueue
@@ -40,7 +40,7 @@ def test_every_command_with_a_list_has_a_cost() -> None:
         code: 4 + place
         for code, operation in COMMANDS.items()
         for place, field in enumerate(operation.layout)
-        if isinstance(field, Each | ListOf)
+        if isinstance(field, SequenceOf | ListOf)
     }
     assert len(with_lists) > 9
     assert with_lists == {code: COMMANDS[code].rows_at for code in with_lists}
@@ -81,7 +81,7 @@ def test_large_transactions_do_not_share_an_entry() -> None:
 
 
 def test_commands_about_many_rows_do_not_share_an_entry() -> None:
-    commands = WaitingCommands(Limits(), ManualClock(), Room(1 << 30))
+    commands = WaitingCommands(Limits(), ManualClock(), ByteBudget(1 << 30))
     for _ in range(2):
         assert commands.add(ACK_MANY, bytes_of(ACK_MANY), NobodyWaits())
     assert work_of(ACK_MANY) > Limits().batch_bytes_max
@@ -89,7 +89,7 @@ def test_commands_about_many_rows_do_not_share_an_entry() -> None:
 
 
 def test_dequeues_of_many_are_cut_as_well() -> None:
-    commands = WaitingCommands(Limits(), ManualClock(), Room(1 << 30))
+    commands = WaitingCommands(Limits(), ManualClock(), ByteBudget(1 << 30))
     dequeue: Command = (DEQUEUE, 0, 0, 0, NS, JOBS, 100, None, 1)
     for _ in range(300):
         assert commands.add(dequeue, bytes_of(dequeue), NobodyWaits())
@@ -105,7 +105,7 @@ def test_dequeues_of_many_are_cut_as_well() -> None:
 )
 def test_few_changes_of_documents_share_an_entry(change: Command) -> None:
     """Each of them may have to scan a document of maximum size."""
-    commands = WaitingCommands(Limits(), ManualClock(), Room(1 << 30))
+    commands = WaitingCommands(Limits(), ManualClock(), ByteBudget(1 << 30))
     for _ in range(20):
         assert commands.add(change, bytes_of(change), NobodyWaits())
     assert [len(commands.next_batch().commands) for _ in range(3)] == [7, 7, 6]

@@ -16,13 +16,13 @@ from flo.wire.messages.engine import (
     SystemCommit,
 )
 from flo.wire.messages.engine_terms import DEPLOY, name_key
-from flo.wire.messages.run import NewStep, Note, Reported, RunReport, RunStart
+from flo.wire.messages.run import NewStep, Note, RunReport, RunReportResult, RunStart
 from flo.wire.messages.run_ids import format_id, new_id
 from flo.wire.messages.run_rules import Rules, Settings
 from flo.wire.messages.workflow_terms import (
     REFUSED,
-    Standing,
     Version,
+    WorkflowMemo,
     function_name,
     serial_key,
     source_key,
@@ -67,11 +67,11 @@ class Workflows(Actions):
     def serve(self, then, function=b"@workflow/order", **fields):
         (taken,) = self.ask(EngineTake(NS, home(function), b"e"), EngineTasks).tasks
         task = taken.task
-        self.ask(RunReport(NS, task.run, task.task, 1, b"e", int(then), **fields), Reported)
+        self.ask(RunReport(NS, task.run, task.task, 1, b"e", int(then), **fields), RunReportResult)
         return task
 
     def wait_for_signal(self):
-        memo = pack(Standing(1, "v1", "approve", True, "ok", '{"who": "Zoë"}', b""))
+        memo = pack(WorkflowMemo(1, "v1", "approve", True, "ok", '{"who": "Zoë"}', b""))
         step = NewStep(b"1", b"ok", int(StepKind.RECEIVE), int(StepStatus.OPEN))
         return self.serve(
             Next.WAIT, steps=(step,), memo=memo, notes=(Note(b"workflow_started", W),)

@@ -11,7 +11,7 @@ from cluster.levels import FIRST
 from cluster.peers.config import PeerConfig
 from cluster.peers.frames import FrameDecoder
 from cluster.peers.handshake import NONCE_BYTES, Handshake, HandshakeError, Role, Verify
-from cluster.peers.identity import Identity, Refused
+from cluster.peers.identity import Identity, PeerRefusal
 from cluster.peers.network import PeerNetwork
 from cluster.peers.packing import Message
 from cluster.peers.timers import Timers
@@ -38,7 +38,7 @@ def identity(node_id: int, *, cluster_id: str = "c0" * 16, address: str = "") ->
     )
 
 
-def accept_all(_: Identity) -> Refused | None:
+def accept_all(_: Identity) -> PeerRefusal | None:
     return None
 
 
@@ -85,7 +85,7 @@ class Recorder:
         self._verify = verify
         self._changed = asyncio.Event()
 
-    def verify(self, identity: Identity) -> Refused | None:
+    def verify(self, identity: Identity) -> PeerRefusal | None:
         return self._verify(identity)
 
     def on_connected(self, node_id: int, client_address: str) -> None:
@@ -97,7 +97,7 @@ class Recorder:
     def on_messages(self, node_id: int, messages: list[Message]) -> None:
         self._record("messages", node_id, messages)
 
-    def on_refused(self, node_id: int, refused: Refused) -> None:
+    def on_refused(self, node_id: int, refused: PeerRefusal) -> None:
         self._record("refused", node_id, refused)
 
     def _record(self, *call: object) -> None:

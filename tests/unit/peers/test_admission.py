@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 
 from cluster.control.admission import admit, own_identity
+from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.data_directory import DataDirectory
-from cluster.control.founding import FoundingParameters
 from cluster.levels import NEWEST
 from cluster.peers.config import PeerConfig
-from cluster.peers.identity import Identity, RefusalCode, Refused
+from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
 from cluster.peers.network import PeerNetwork
 from cluster.util.addresses import parse_members
 from tests.unit.peers.kit import ANY_PORT, NOWHERE, SECRET, Recorder, until
 
-THREE = FoundingParameters(parse_members("1=a:1,2=b:1,3=c:1"))
+THREE = BootstrapParameters(parse_members("1=a:1,2=b:1,3=c:1"))
 REPLICAS = (1, 2, 3)
 
 
@@ -75,7 +75,7 @@ async def test_an_emptied_node_is_refused_told_and_has_no_vote(
         async with running(tmp_path, 2, {1: one}) as two:
             await two.saw("refused", 1)
             _, _, refused = two.calls[0]
-            assert isinstance(refused, Refused)
+            assert isinstance(refused, PeerRefusal)
             assert refused.code == RefusalCode.INCARNATION
             assert refused.message.startswith("node 2 came back with an empty or different data")
             assert "an empty one: it then gets new copies" in refused.message

@@ -10,8 +10,8 @@ from cluster.peers.config import PeerConfig
 from cluster.peers.dialing import Backoff, keep_dialing
 from cluster.peers.link import Link, LinkLimits
 from cluster.peers.network import is_loopback
+from cluster.peers.problem_log import ProblemLog
 from cluster.peers.timers import LoopTimers, ManualTimers, Timer, sleep
-from cluster.peers.troubles import TroubleLog
 from cluster.util.addresses import Address
 from tests.unit.peers.kit import ANY_PORT, NOWHERE, Recorder, dialer, identity, network, until
 
@@ -110,7 +110,7 @@ async def test_loop_timers_call_back() -> None:
 
 def test_a_repeated_trouble_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.WARNING, "flo.peers")
-    log = TroubleLog()
+    log = ProblemLog()
     assert log.report("node 2", "unreachable")
     assert not log.report("node 2", "unreachable")
     assert log.report("node 3", "unreachable")
@@ -122,7 +122,7 @@ def test_a_repeated_trouble_is_logged_once(caplog: pytest.LogCaptureFixture) -> 
 
 
 def test_the_log_of_troubles_is_bounded() -> None:
-    log = TroubleLog()
+    log = ProblemLog()
     for source in range(257):
         assert log.report(str(source), "x")
     assert log.report("0", "x")

@@ -11,8 +11,8 @@ from cluster.peers.identity import (
     VERDICT_BYTES,
     Identity,
     IdentityError,
+    PeerRefusal,
     RefusalCode,
-    Refused,
     decode_identity,
     decode_verdict,
     encode_identity,
@@ -28,10 +28,10 @@ from tests.unit.peers.kit import (
 
 HELLO_BYTES = 48
 PROOF_BYTES = IDENTITY_BYTES + 32
-REFUSAL = Refused(RefusalCode.UNKNOWN_NODE, "never heard of it")
+REFUSAL = PeerRefusal(RefusalCode.UNKNOWN_NODE, "never heard of it")
 
 
-def refuse(_: Identity) -> Refused:
+def refuse(_: Identity) -> PeerRefusal:
     return REFUSAL
 
 
@@ -265,9 +265,9 @@ def test_a_verdict_survives() -> None:
 
 
 def test_a_long_refusal_is_cut_and_its_text_made_fit_for_a_log() -> None:
-    decoded = decode_verdict(encode_verdict(Refused(77, "ä\n" * 600)))
+    decoded = decode_verdict(encode_verdict(PeerRefusal(77, "ä\n" * 600)))
     assert decoded is not None
     assert decoded.code == 77
     assert decoded.message[:4] == "ä?ä?"
     assert "\n" not in decoded.message
-    assert len(encode_verdict(Refused(77, "ä\n" * 600))) == VERDICT_BYTES
+    assert len(encode_verdict(PeerRefusal(77, "ä\n" * 600))) == VERDICT_BYTES

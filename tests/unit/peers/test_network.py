@@ -9,7 +9,7 @@ import pytest
 
 from cluster.peers.frames import PING, encode_frame
 from cluster.peers.handshake import Role
-from cluster.peers.identity import Identity, RefusalCode, Refused
+from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
 from cluster.peers.link import Link, LinkLimits
 from cluster.peers.network import ListenError, MessageTooLargeError, PeerNetwork
 from cluster.peers.packing import pack_message
@@ -31,7 +31,7 @@ from tests.unit.peers.kit import (
     until,
 )
 
-REFUSAL = Refused(RefusalCode.OTHER_CLUSTER, "not one of us")
+REFUSAL = PeerRefusal(RefusalCode.OTHER_CLUSTER, "not one of us")
 
 
 @asynccontextmanager
@@ -75,7 +75,7 @@ async def authenticated(address: Address, *, seed: int = 0) -> AsyncGenerator[Ra
         yield peer
 
 
-def refuse(_: Identity) -> Refused:
+def refuse(_: Identity) -> PeerRefusal:
     return REFUSAL
 
 
@@ -373,9 +373,9 @@ async def test_the_dialer_refuses_and_both_know_why(caplog: pytest.LogCaptureFix
 
 
 async def test_a_refusal_is_told_again_when_its_reason_changes() -> None:
-    reasons = [REFUSAL, REFUSAL, REFUSAL, Refused(RefusalCode.INCARNATION, "came back empty")]
+    reasons = [REFUSAL, REFUSAL, REFUSAL, PeerRefusal(RefusalCode.INCARNATION, "came back empty")]
 
-    def verify(_: Identity) -> Refused:
+    def verify(_: Identity) -> PeerRefusal:
         return reasons.pop(0) if len(reasons) > 1 else reasons[0]
 
     two = Recorder()
@@ -388,7 +388,7 @@ async def test_a_refusal_is_told_again_when_its_reason_changes() -> None:
 async def test_a_refused_node_is_let_in_once_the_reason_is_gone() -> None:
     refusals = 0
 
-    def verify(_: Identity) -> Refused | None:
+    def verify(_: Identity) -> PeerRefusal | None:
         nonlocal refusals
         refusals += 1
         return REFUSAL if refusals < 4 else None
@@ -406,7 +406,7 @@ async def test_another_node_at_the_address_is_refused() -> None:
     # Node 3 has the address of node 2 for that of node 1.
     async with running(second), running(network(3, three, {1: second.listen_address})):
         await two.saw("refused", 3)
-    refused = Refused(
+    refused = PeerRefusal(
         RefusalCode.WRONG_NODE,
         "node 3 expected node 1 at the address where node 2 answers: correct the addresses in the "
         "member list",

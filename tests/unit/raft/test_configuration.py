@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationNews
+from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationGossip
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
 from cluster.raft.configuration import (
@@ -78,7 +78,7 @@ def test_state_keeps_the_last_one_and_is_not_opened_if_that_is_damaged() -> None
 
 def test_news_in_any_order_leave_the_newest_and_a_bad_message_changes_nothing() -> None:
     rng, topology = Random(2), Calls().topology
-    news, newest = ConfigurationNews(topology), topology.configurations[0]
+    news, newest = ConfigurationGossip(topology), topology.configurations[0]
     junk: list[list[object]] = [[0], [0, b"short"], [0, "text"], [True, encode_configuration(ONE)]]
     for _ in range(200):
         told = any_configuration(rng)

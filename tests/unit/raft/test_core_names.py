@@ -61,7 +61,7 @@ def test_every_private_name_we_use_exists() -> None:
 
 @pytest.mark.parametrize("name", sorted(OVERRIDDEN))
 def test_every_override_replaces_a_method_of_the_library(name: str) -> None:
-    ours, theirs = getattr(library.Library, name), getattr(SyncObj, name)
+    ours, theirs = getattr(library.PySyncObjAdapter, name), getattr(SyncObj, name)
     assert ours is not theirs
     ours_parameters = list(inspect.signature(ours).parameters)
     theirs_parameters = list(inspect.signature(theirs).parameters)
@@ -69,7 +69,9 @@ def test_every_override_replaces_a_method_of_the_library(name: str) -> None:
 
 
 def test_there_is_no_override_beside_the_listed_ones() -> None:
-    ours = {name for name, value in vars(library.Library).items() if inspect.isfunction(value)}
+    ours = {
+        name for name, value in vars(library.PySyncObjAdapter).items() if inspect.isfunction(value)
+    }
     assert {name for name in ours if hasattr(SyncObj, name)} - {"__init__"} == OVERRIDDEN
 
 

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from cluster.raft.group import RaftGroup
-from cluster.raft.inbound import Inbound
+from cluster.raft.inbound import InboundFilter
 from cluster.raft.replication import Replication
 from tests.support.builds import interpreted_only
 from tests.unit.raft.twins import DIFFERENCES, OTHER_ID, OWN_COPY, Events, compare
@@ -72,7 +72,7 @@ def test_only_the_library_counts_a_lost_disk_after_its_successor_has_answered(di
 
 # Planted defects. The library's twin never calls the methods that they replace.
 
-_follow = Inbound._follow
+_follow = InboundFilter._follow
 
 
 def follower_commits_beyond_its_log(self, leader, append):
@@ -107,9 +107,9 @@ def one_follower_is_a_majority(self, durable_index):
 @pytest.mark.parametrize(
     ("owner", "name", "defect", "what"),
     [
-        (Inbound, "_follow", follower_commits_beyond_its_log, "commit index"),
-        (Inbound, "_follow", follower_commits_its_whole_log, "commit index"),
-        (Inbound, "_follow", follower_gives_entries_the_leaders_term, "log"),
+        (InboundFilter, "_follow", follower_commits_beyond_its_log, "commit index"),
+        (InboundFilter, "_follow", follower_commits_its_whole_log, "commit index"),
+        (InboundFilter, "_follow", follower_gives_entries_the_leaders_term, "log"),
         (RaftGroup, "_count", leader_counts_entries_of_earlier_terms, "commit index"),
         (RaftGroup, "_count", leader_counts_its_copy_before_the_sync, "commit index"),
         (Replication, "majority_index", one_follower_is_a_majority, "commit index"),

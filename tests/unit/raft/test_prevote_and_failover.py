@@ -6,7 +6,7 @@ import pytest
 
 from cluster.raft import messages
 from cluster.raft.election import Election
-from cluster.raft.pulses import Pulses
+from cluster.raft.heartbeats import NodeHeartbeats
 from cluster.raft.types import GroupConfig, Role
 from tests.unit.raft.kit import Cluster, Message, founding_members
 
@@ -126,7 +126,7 @@ def test_prevote_is_refused_while_a_vote_may_still_make_a_leader() -> None:
 
 def test_each_failed_election_doubles_the_timeout_until_a_leader_is_heard() -> None:
     config = GroupConfig(0, 1, (1, 2, 3))
-    election = Election(config, founding_members(), Random(1), Pulses())
+    election = Election(config, founding_members(), Random(1), NodeHeartbeats())
     election.restart_deadline(-10.0)
     for backoff in (1, 2, 4, 8, 8):
         election.voted(0.0, 1)
@@ -258,7 +258,7 @@ def test_one_broken_connection_deposes_nobody() -> None:
 
 def test_deadlines_are_random_within_their_limits() -> None:
     config = GroupConfig(0, 1, (1, 2, 3))
-    election = Election(config, founding_members(), Random(1), Pulses())
+    election = Election(config, founding_members(), Random(1), NodeHeartbeats())
     deadlines: set[float] = set()
     for _ in range(200):
         election.restart_deadline(0.0)
@@ -269,7 +269,7 @@ def test_deadlines_are_random_within_their_limits() -> None:
 
 def test_refused_round_is_repeated_soon_and_then_less_often() -> None:
     config = GroupConfig(0, 1, (1, 2, 3))
-    election = Election(config, founding_members(), Random(1), Pulses())
+    election = Election(config, founding_members(), Random(1), NodeHeartbeats())
     election.restart_deadline(0.0)
     low, high = config.prevote_retry_s
     for backoff in (1, 1, 2, 2, 4, 4, 4):

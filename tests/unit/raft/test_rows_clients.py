@@ -12,7 +12,7 @@ from cluster.primitives.view import Result
 from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId, NotLeaderError
-from cluster.routing.forwarding import Forwarding
+from cluster.routing.forwarding import CallForwarder
 from cluster.routing.messages import FORWARD_REPLY
 from cluster.state.packing import pack
 from flo.wire.status import Ran, Refusal
@@ -144,7 +144,7 @@ def test_row_18_answer_to_a_request_from_before_a_restart_is_not_given_to_a_late
     """Node 1 forwards a write to node 2, which leads, and is restarted before the answer."""
     network, partition = FakeNetwork(1), FakePartition(0, 2)
     partition.group.leader = 2
-    leader = Forwarding(network, {0: partition}, flush_soon=nothing, request_turn=nobody_cares)
+    leader = CallForwarder(network, {0: partition}, flush_soon=nothing, request_turn=nobody_cares)
     numbers: list[object] = []
     for _ in range(3):  # three processes, one after the other
         leader.peer_lost(1)
@@ -204,7 +204,7 @@ def test_row_19_lost_leader_says_unknown_of_a_request_that_is_committed() -> Non
 def test_row_19_write_of_another_node_whose_leader_is_lost_stays_unknown() -> None:
     network, partition = FakeNetwork(1), FakePartition(0, 2)
     partition.group.leader = 2
-    leader = Forwarding(network, {0: partition}, flush_soon=nothing, request_turn=nobody_cares)
+    leader = CallForwarder(network, {0: partition}, flush_soon=nothing, request_turn=nobody_cares)
     asking = Calls()
     asking.lead(2)
     said = asking.write(context=session(1))

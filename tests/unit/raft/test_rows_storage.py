@@ -14,7 +14,7 @@ from pysyncobj.node import Node
 from cluster.raft import messages
 from cluster.raft.group import RaftGroup
 from cluster.raft.journal import CoreJournal
-from cluster.raft.library import Library
+from cluster.raft.library import PySyncObjAdapter
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import GroupConfig, InvariantBrokenError
 from cluster.storage.group_log import GroupLog
@@ -50,10 +50,12 @@ class NoEvents:
     def core_changed_role(self, old: object, new: object) -> None: ...
 
 
-def lone_core(log: GroupLog | None = None) -> Library:
+def lone_core(log: GroupLog | None = None) -> PySyncObjAdapter:
     log = log or Wal.open(MemoryStorage(), WAL).group(0)
     config = GroupConfig(0, 1, (1, 2, 3))
-    return Library(config, CoreJournal(log, 0, founding_members()), ManualClock(), NoEvents())
+    return PySyncObjAdapter(
+        config, CoreJournal(log, 0, founding_members()), ManualClock(), NoEvents()
+    )
 
 
 # --- row 7: membership changes at the same time ---

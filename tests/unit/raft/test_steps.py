@@ -6,7 +6,7 @@ from itertools import combinations, pairwise, product
 import pytest
 
 from cluster.raft.configuration import Configuration, ReplicaId
-from cluster.raft.steps import Goal, Step, next_configuration, spare_voters
+from cluster.raft.steps import Step, TargetConfiguration, next_configuration, spare_voters
 
 Replicas = tuple[ReplicaId, ...]
 
@@ -19,7 +19,7 @@ def way(
     start: Replicas, plan: Replicas, alive: set[ReplicaId], leader: ReplicaId, machines=()
 ) -> list[Step]:
     """The configurations until nothing changes; a leader that has to go hands over."""
-    goal, steps = Goal(plan, frozenset(plan), len(plan), machines), [Step(start, ())]
+    goal, steps = TargetConfiguration(plan, frozenset(plan), len(plan), machines), [Step(start, ())]
     for _ in range(30):
         last = steps[-1]
         fit = alive & {*last.voters, *last.learners}
@@ -69,7 +69,7 @@ def test_every_way_arrives_and_is_never_weaker_than_its_ends(size: int, planned:
 
 def test_no_voter_changes_while_a_copy_is_under_way() -> None:
     plan, everybody = replicas(1, 3), replicas(1, 4)
-    goal = Goal(plan, frozenset(plan), 3)
+    goal = TargetConfiguration(plan, frozenset(plan), 3)
     step = next_configuration(
         Configuration(everybody), goal, plan[0], fit=everybody, answering=everybody, is_copying=True
     )
@@ -109,7 +109,10 @@ def test_a_machine_has_two_votes_for_one_step_and_only_while_all_answer(size, pl
 def test_the_second_vote_of_a_machine_ends_also_during_a_copy() -> None:
     plan = (ReplicaId(11, 0), *replicas(2, 1), *replicas(4, 1))
     voters = (*plan[:2], *replicas(1, 1), *replicas(3, 1))
-    goal, known = Goal(plan, frozenset(plan), 3, MACHINES), {"fit": voters, "answering": voters}
+    goal, known = (
+        TargetConfiguration(plan, frozenset(plan), 3, MACHINES),
+        {"fit": voters, "answering": voters},
+    )
     current = Configuration(voters, plan[2:])
     step = next_configuration(current, goal, plan[1], is_copying=True, **known)
     assert [each.node for each in step.voters] == [11, 2, 3]

@@ -4,8 +4,8 @@ from collections import Counter
 
 from cluster.levels import NEWEST
 from cluster.primitives.kv import databases, keyspace
-from cluster.primitives.kv.kept import ZSET
-from cluster.primitives.kv.past import digest_of
+from cluster.primitives.kv.history_rows import digest_of
+from cluster.primitives.kv.retained_versions import ZSET
 from cluster.state.checksum import unseal
 from cluster.state.packing import pack
 from cluster.state.store import Table

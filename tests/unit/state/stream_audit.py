@@ -3,10 +3,10 @@
 from collections import Counter
 from itertools import takewhile
 
-from cluster.primitives.group import letters, rows
+from cluster.primitives.group import dead_letters, rows
 from cluster.primitives.group.members import scan_members
 from cluster.primitives.kv import keyspace
-from cluster.primitives.kv.kept import STREAM
+from cluster.primitives.kv.retained_versions import STREAM
 from cluster.primitives.objects import name_of_id, object_key, scan_objects
 from cluster.primitives.stream.gaps import count_from, gaps_prefix, ordinal_at
 from cluster.primitives.stream.rows import (
@@ -99,7 +99,7 @@ def _audit_group(txn, stream, group, prefix, expected):
     assert {name: each.entries for name, each in members.items() if each.entries} == Counter(
         each.consumer for each in entries.values()
     )
-    dead = dict(letters.scan(txn, group, FIRST_ID))
+    dead = dict(dead_letters.scan(txn, group, FIRST_ID))
     assert len(dead) == group.letters
     assert not dead.keys() & entries.keys()
     expected[Table.GROUP_PENDING] += len(entries) + len(dead)

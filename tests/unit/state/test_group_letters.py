@@ -7,7 +7,7 @@ from typing import cast
 import pytest
 
 from cluster.levels import NEWEST
-from cluster.primitives.group import letters
+from cluster.primitives.group import dead_letters
 from cluster.primitives.group.members import GONE_MS
 from cluster.state.store import Table
 from flo.wire.messages.outcomes import Outcome
@@ -81,7 +81,7 @@ class TestLetters:
     def test_only_the_newest_are_remembered(
         self, bench: StreamBench, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(letters, "LETTERS_MAX", 3)
+        monkeypatch.setattr(dead_letters, "LETTERS_MAX", 3)
         ids = bury(bench, 5)
         assert bench.letters() == ids[2:]
         assert bench.group_info()[8] == 3

@@ -4,10 +4,10 @@ from collections import Counter
 
 import pytest
 
-from cluster.primitives.group import fresh, opened
+from cluster.primitives.group import cache, unwritten
 from cluster.primitives.group.rows import ACK_TIMEOUT_MS_DEFAULT
 from cluster.primitives.group.take import DELIVERY
-from cluster.primitives.stream.ahead import HEADS_MAX
+from cluster.primitives.stream.read_ahead import HEADS_MAX
 from cluster.state.overlay import Overlay
 from cluster.state.store import Table
 from flo.wire.messages.outcomes import Outcome
@@ -78,7 +78,7 @@ def test_a_record_that_is_done_at_once_never_gets_a_row(monkeypatch):
 
 @interpreted_only("it replaces parts of the server")
 def test_entries_without_rows_are_bounded(monkeypatch):
-    monkeypatch.setattr(fresh, "FRESH_MAX", 3)
+    monkeypatch.setattr(unwritten, "FRESH_MAX", 3)
     bench = filled(5)
     inserts = count_calls(monkeypatch, Overlay, "insert")
     taken(bench, 3)
@@ -99,7 +99,7 @@ def test_a_lease_without_a_row_ends_in_time():
 def test_a_consumer_is_decoded_once(monkeypatch):
     bench = filled(5)
     taken(bench)
-    monkeypatch.setattr(opened, "Member", None)
+    monkeypatch.setattr(cache, "Member", None)
     for sequence in range(1, 5):
         assert taken(bench) == [sequence]
         bench.run(kit.ack((START_MS, sequence)))
@@ -107,8 +107,8 @@ def test_a_consumer_is_decoded_once(monkeypatch):
 
 @interpreted_only("it replaces parts of the server")
 def test_open_groups_and_their_members_are_bounded(monkeypatch):
-    monkeypatch.setattr(opened, "OPENED_MAX", 3)
-    monkeypatch.setattr(opened, "MEMBERS_MAX", 2)
+    monkeypatch.setattr(cache, "OPENED_MAX", 3)
+    monkeypatch.setattr(cache, "MEMBERS_MAX", 2)
     bench = filled(1)
     for number in range(8):
         bench.run(*[kit.join(b"%d" % n, group=b"%d" % number) for n in range(6)])

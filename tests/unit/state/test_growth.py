@@ -8,7 +8,7 @@ from cluster.primitives.kv.layouts import DELETE, PUT
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.redis import growth as redis
 from cluster.primitives.redis import table as redis_table
-from cluster.primitives.redis.rounds import EFFECTS
+from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.table import COMMANDS
 from cluster.state.packing import pack
 from flo.wire.messages.redis import ATOMIC, REDIS_WRITE

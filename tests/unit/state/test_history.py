@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 from cluster.primitives.context import Context
-from cluster.primitives.kv import graves
-from cluster.primitives.kv.graves import DEAD_KEYS_MAX, DEAD_MS, ROWS_PER_ENTRY
+from cluster.primitives.kv import tombstones
 from cluster.primitives.kv.history import Version
-from cluster.primitives.kv.kept import RING
+from cluster.primitives.kv.retained_versions import RING
+from cluster.primitives.kv.tombstones import DEAD_KEYS_MAX, DEAD_MS, ROWS_PER_ENTRY
 from cluster.primitives.table import RULES
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.errors import CorruptState, StoreFull
@@ -191,7 +191,7 @@ class TestDeadKeys:
     def test_number_of_deleted_keys_with_history_is_bounded(
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(graves, "DEAD_KEYS_MAX", 3)
+        monkeypatch.setattr(tombstones, "DEAD_KEYS_MAX", 3)
         bench = Bench()
         for name in b"abcde":
             key = bytes((name,))
@@ -203,14 +203,14 @@ class TestDeadKeys:
     def test_log_entry_removes_a_bounded_number_of_histories(
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(graves, "DEAD_KEYS_MAX", 0)
+        monkeypatch.setattr(tombstones, "DEAD_KEYS_MAX", 0)
         count = 3 * ROWS_PER_ENTRY
         bench = Bench()
         bench.run(*(put(b"%d" % n, b"1") for n in range(count)))
-        monkeypatch.setattr(graves, "DEAD_KEYS_MAX", DEAD_KEYS_MAX)
+        monkeypatch.setattr(tombstones, "DEAD_KEYS_MAX", DEAD_KEYS_MAX)
         for start in range(0, count, 16):
             bench.run(*(delete(b"%d" % n) for n in range(start, start + 16)))
-        monkeypatch.setattr(graves, "DEAD_KEYS_MAX", 0)
+        monkeypatch.setattr(tombstones, "DEAD_KEYS_MAX", 0)
         assert rows(bench, Table.GRAVES) == count
         bench.run()
         assert rows(bench, Table.GRAVES) == count - ROWS_PER_ENTRY // 2
@@ -225,7 +225,7 @@ class TestDeadKeys:
     def test_deleted_keys_with_long_histories_do_not_pile_up(
         self, monkeypatch: pytest.MonkeyPatch, way: str
     ) -> None:
-        monkeypatch.setattr(graves, "DEAD_KEYS_MAX", 10)
+        monkeypatch.setattr(tombstones, "DEAD_KEYS_MAX", 10)
         bench = Bench()
         names = [b"%d" % number for number in range(400)]
         for number in range(RING + 1):
@@ -244,7 +244,7 @@ class TestDeadKeys:
     def test_keys_that_expire_together_do_not_exceed_the_bound(
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(graves, "DEAD_KEYS_MAX", 100)
+        monkeypatch.setattr(tombstones, "DEAD_KEYS_MAX", 100)
         bench = Bench()
         for start in range(0, 1000, 100):
             bench.run(*(put(b"%d" % n, b"1", ttl_ms=10) for n in range(start, start + 100)))

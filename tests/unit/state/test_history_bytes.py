@@ -6,8 +6,8 @@ import pytest
 
 from cluster.primitives.context import Context
 from cluster.primitives.kv.bounds import DEFAULT_BYTES, NAMED_MAX
-from cluster.primitives.kv.graves import DEAD_BYTES_MAX, DEAD_MS
-from cluster.primitives.kv.kept import RING
+from cluster.primitives.kv.retained_versions import RING
+from cluster.primitives.kv.tombstones import DEAD_BYTES_MAX, DEAD_MS
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.overlay import Overlay
 from cluster.state.store import Table

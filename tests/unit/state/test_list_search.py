@@ -4,8 +4,9 @@ from random import Random
 
 import pytest
 
-from cluster.primitives.redis import list_rows, list_search
 from cluster.primitives.redis.limits import LARGE
+from cluster.primitives.redis.lists import rows as list_rows
+from cluster.primitives.redis.lists import search as list_search
 from cluster.state.store import Table
 from tests.unit.state.redis_bench import RedisBench, multi
 

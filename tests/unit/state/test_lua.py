@@ -7,11 +7,11 @@ from random import Random
 import pytest
 from greenlet import getcurrent, greenlet
 
-from cluster.primitives.redis import stopwatch
-from cluster.primitives.redis.dice import Dice
 from cluster.primitives.redis.lua.sandbox import Sandbox, sandbox, sha_of
 from cluster.primitives.redis.replies import OK, TooMuchError, bulk, bulks
-from cluster.primitives.redis.stopwatch import Stopwatch
+from cluster.primitives.redis.scripts import stopwatch
+from cluster.primitives.redis.scripts.stopwatch import Stopwatch
+from cluster.primitives.redis.seeded_random import SeededRandom
 from cluster.primitives.view import ClockBehindError
 from flo.wire.resp import decode_reply
 from tests.resp.grammar_scripts import search
@@ -77,7 +77,7 @@ def run(script, call=lambda _words, _resp3: OK, box=None, seconds=0.3, rest=lamb
     if sha not in box.compiled:
         box.compile(sha, text, started(0.3), writes=None)
     watch = started(seconds, rest)
-    return box.run(sha, ((), (b"a",)), call, watch, resp3=False, dice=lambda: Dice(b""))
+    return box.run(sha, ((), (b"a",)), call, watch, resp3=False, dice=lambda: SeededRandom(b""))
 
 
 def started(seconds, rest=lambda: True):

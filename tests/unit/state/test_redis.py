@@ -7,8 +7,8 @@ import pytest
 from cluster.levels import LARGE_REDIS, RUNS
 from cluster.partition.replica import Replica
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history
-from cluster.primitives.redis import strings
 from cluster.primitives.redis.running import ENTRY_WORK_MAX
+from cluster.primitives.redis.strings import commands as strings
 from cluster.primitives.table import new_machine
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.packing import pack

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from cluster.levels import LARGE_REDIS
-from cluster.primitives.redis import bitmaps
+from cluster.primitives.redis.strings import bitmaps
 from cluster.primitives.redis.table import GROUPS
 from flo.wire.resp import decode_reply
 from tests.unit.state.helpers import Bench

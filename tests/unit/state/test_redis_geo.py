@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
-from cluster.primitives.redis import trigonometry
 from cluster.primitives.redis.database import Database
-from cluster.primitives.redis.geo_areas import Box, Circle, Origin
-from cluster.primitives.redis.geo_cells import LATITUDE_MAX, Position, position_of
+from cluster.primitives.redis.geo import trigonometry
+from cluster.primitives.redis.geo.areas import Box, Circle, Origin
+from cluster.primitives.redis.geo.cells import LATITUDE_MAX, Position, position_of
 from cluster.primitives.redis.running import run
 from flo.wire.messages.redis import TAGGED
 from flo.wire.resp import decode_reply

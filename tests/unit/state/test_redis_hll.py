@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from cluster.primitives.redis import hll_format
-from cluster.primitives.redis.hll_format import EMPTY, REGISTERS
+from cluster.primitives.redis.hll import encoding as hll_format
+from cluster.primitives.redis.hll.encoding import EMPTY, REGISTERS
 from flo.wire.resp import ReplyError
 from tests.unit.state.redis_bench import RedisBench
 

@@ -6,9 +6,11 @@ import pytest
 
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv import keyspace
-from cluster.primitives.redis import list_rows, lists, running
+from cluster.primitives.redis import running
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.limits import SMALL
+from cluster.primitives.redis.lists import commands as lists
+from cluster.primitives.redis.lists import rows as list_rows
 from cluster.primitives.redis.replies import CommandError
 from cluster.state.store import Table
 from flo.wire.messages.redis import TAGGED

@@ -5,13 +5,11 @@ from random import Random
 import pytest
 
 from cluster.levels import LARGE_REDIS
-from cluster.primitives.redis import (
-    zset_index,
-    zset_lex,
-    zset_ranges,
-    zset_sweep,
-    zset_writes,
-)
+from cluster.primitives.redis.zsets import index as zset_index
+from cluster.primitives.redis.zsets import index_backfill as zset_sweep
+from cluster.primitives.redis.zsets import lex as zset_lex
+from cluster.primitives.redis.zsets import ranges as zset_ranges
+from cluster.primitives.redis.zsets import writes as zset_writes
 from cluster.state.store import Table
 from tests.support.builds import interpreted_only
 from tests.unit.state.export_kit import bring_back, numbered, rows_of

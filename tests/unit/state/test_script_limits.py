@@ -3,8 +3,8 @@
 import pytest
 
 from cluster.levels import LARGE_REDIS
-from cluster.primitives.redis import script_calls
-from cluster.primitives.redis.stopwatch import SCALE_MAX, Stopwatch
+from cluster.primitives.redis.scripts import calls as script_calls
+from cluster.primitives.redis.scripts.stopwatch import SCALE_MAX, Stopwatch
 from flo.wire.status import Reason
 from tests.unit.state.redis_bench import RedisBench, in_round, multi
 
@@ -12,7 +12,7 @@ from tests.unit.state.redis_bench import RedisBench, in_round, multi
 @pytest.fixture
 def patient(monkeypatch):
     """No script runs out of time, however slow the machine is."""
-    monkeypatch.setattr("cluster.primitives.redis.stopwatch.thread_time", lambda: 0.0)
+    monkeypatch.setattr("cluster.primitives.redis.scripts.stopwatch.thread_time", lambda: 0.0)
 
 
 @pytest.mark.usefixtures("patient")

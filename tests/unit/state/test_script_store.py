@@ -4,7 +4,7 @@ from hashlib import sha1
 
 import pytest
 
-from cluster.primitives.redis.script_store import SCRIPTS_MAX, STORE_BYTES_MAX
+from cluster.primitives.redis.scripts.store import SCRIPTS_MAX, STORE_BYTES_MAX
 from cluster.state.store import Table
 from flo.wire.messages.redis import SCRIPTED, TAGGED
 from tests.unit.state.helpers import START_MS

@@ -4,9 +4,9 @@ from bisect import bisect_left
 from itertools import takewhile
 
 from cluster.levels import LARGE_REDIS
-from cluster.primitives.redis import zset_index as sizes
-from cluster.primitives.redis import zset_sweep
-from cluster.primitives.redis.zset_index import Index, root_key
+from cluster.primitives.redis.zsets import index as sizes
+from cluster.primitives.redis.zsets import index_backfill as zset_sweep
+from cluster.primitives.redis.zsets.index import Index, root_key
 from cluster.state.store import Table
 
 

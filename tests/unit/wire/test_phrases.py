@@ -2,10 +2,10 @@
 
 import pytest
 
-from cluster.doors.resp import errors as redis_errors
 from cluster.findings.partitions import AWAITS_COPY
 from cluster.gate import refusals
 from cluster.primitives.runs.refusals import disabled, no_function
+from cluster.protocols.resp import errors as redis_errors
 from cluster.state.errors import CorruptState
 from cluster.util.failure import DAMAGED, Failure
 from flo.exceptions import StepError, ValidationError

@@ -6,16 +6,16 @@ from flo.wire.messages import backup
 _DIGEST = bytes(range(16))
 _AT_MS = 1_800_000_000_000
 _HOLDERS = (backup.Holders(0, 2, (2, 1)), backup.Holders(65_535, 0, (1, 2)))
-_NODES = (backup.Reachable(1, b"a:9000"), backup.Reachable(2, b""))
-_MARK = backup.Mark(65_535, 2, 300, 4, 0xDEADBEEF, _AT_MS)
+_NODES = (backup.NodeAddress(1, b"a:9000"), backup.NodeAddress(2, b""))
+_MARK = backup.RestorePointEntry(65_535, 2, 300, 4, 0xDEADBEEF, _AT_MS)
 
 EXAMPLES = {
     "backup.plan": (
         backup.BackupPlan(),
         backup.Sources(b"c1", 1, _HOLDERS, _NODES, _AT_MS, 500, ((1, 0, b"ab"),)),
     ),
-    "backup.cut": (backup.CutMake(True), backup.CutMade((_MARK,))),
-    "backup.digest": (backup.CutDigest(2, 7, 300), backup.StateDigest(b"0f")),
+    "backup.cut": (backup.RestorePointCreate(True), backup.RestorePointCreated((_MARK,))),
+    "backup.digest": (backup.RestorePointDigest(2, 7, 300), backup.StateDigest(b"0f")),
     "backup.take": (backup.SnapshotTake(2, 7, 300), backup.NewestSnapshot(9, 8, 4, 500, _DIGEST)),
     "backup.snapshot": (backup.SnapshotRead(2, 7, _DIGEST, 1 << 32), backup.SnapshotPiece(b"ab")),
     "backup.log": (backup.LogRead(2, 7, 9, 300), backup.LogPiece(b"cd")),

@@ -18,7 +18,7 @@ NS = b"default"
 RUN, CHILD = bytes(range(16)), bytes(range(16, 32))
 SETTINGS = run.Settings(5, 6000, 100, 900, 7, 8, 9, True)
 RULES = Rules(True, 2, True, b"a.b", 3, 4, 5, 6, (CancelOn(b"stop", b"id"),))
-HEAR = engine.RunHear(NS, RUN, 3, b"0f", b"{}")
+HEAR = engine.RunDeliverEvent(NS, RUN, 3, b"0f", b"{}")
 PUT = KvPut(NS, b"k", b"v")
 START = run.RunStart(NS, CHILD, b"f", b"{}", 250, 11, (b"gpu=true",), 2)
 NEW_STEP = run.NewStep(b"0/f/1", b"f", 3, 0, b"", 5000, CHILD, True)
@@ -35,18 +35,30 @@ RUNS: dict[str, tuple[Body, Result]] = {
     "function.list": (run.FunctionList(NS, 3, b"f", b"e", 10), _FUNCTIONS),
     "run.start": (START, run.RunStarted(True)),
     "run.take": (
-        run.RunTake(NS, 3, (run.Served(b"f", 2), run.Served(b"g")), b"w", 8, (b"a=1",), 1, 50),
+        run.RunTake(
+            NS,
+            3,
+            (run.ServedFunction(b"f", 2), run.ServedFunction(b"g")),
+            b"w",
+            8,
+            (b"a=1",),
+            1,
+            50,
+        ),
         run.Tasks((_TASK,)),
     ),
     "run.report": (
         run.RunReport(
             NS, RUN, 4, 2, b"w", 1, b"o", b"ok", 3, (NEW_STEP,), (5,), b"m", (NOTE,), (START, PUT)
         ),
-        run.Reported(2),
+        run.RunReportResult(2),
     ),
-    "run.touch": (run.RunTouch(NS, 1, b"w", (run.Lease(RUN, 4),), 500, True), run.Touched((26,))),
-    "run.send": (run.RunSend(NS, RUN, b"approval", b"true"), run.Reported(0)),
-    "run.order": (run.RunOrder(NS, RUN, 4, 2, b"7"), run.Ordered(True, 2)),
+    "run.touch": (
+        run.RunTouch(NS, 1, b"w", (run.Lease(RUN, 4),), 500, True),
+        run.RunTouchResult((26,)),
+    ),
+    "run.send": (run.RunSend(NS, RUN, b"approval", b"true"), run.RunReportResult(0)),
+    "run.order": (run.RunOrder(NS, RUN, 4, 2, b"7"), run.RunOrderResult(True, 2)),
     "run.get": (
         run.RunGet(NS, RUN, 0, True, 8, 50),
         run.RunDetails(
@@ -56,7 +68,7 @@ RUNS: dict[str, tuple[Body, Result]] = {
     "run.result": (run.RunAwait(NS, RUN, 50), run.RunEnd(4, b"7", b"ok")),
     "run.list": (run.RunList(NS, 3, b"f", 48, 77, 10), run.RunPage((_SUMMARY,), 66)),
     "kv.commit": (
-        run.Commit(NS, 3, (run.Expected(b"k", 7),), (PUT,), (START,)),
+        run.Commit(NS, 3, (run.ExpectedVersion(b"k", 7),), (PUT,), (START,)),
         TxnCommitted(8, 1),
     ),
     "kv.txn_commit_posts": (run.TxnCommitPosts(NS, 7, (START,)), TxnCommitted(8, 2)),
@@ -71,14 +83,14 @@ RUNS: dict[str, tuple[Body, Result]] = {
         engine.EventListeners(NS, 3, (engine.Match(b"paid", b"id", b"7", b"0f"),), 10),
         engine.Listeners((engine.Listener(0, RUN, None),), True),
     ),
-    "run.hear": (HEAR, run.Ordered(True, 0)),
+    "run.hear": (HEAR, run.RunOrderResult(True, 0)),
     "engine.read": (
         engine.SystemRead(NS, 3, b"k", b"j", 10, 77, 50),
         engine.SystemRows(78, (engine.SystemRow(b"k", b"v", 7),), True),
     ),
     "engine.commit": (
         engine.SystemCommit(
-            NS, 3, (run.Expected(b"k", 7),), (engine.SystemChange(b"k", b"v", 500),), (HEAR,)
+            NS, 3, (run.ExpectedVersion(b"k", 7),), (engine.SystemChange(b"k", b"v", 500),), (HEAR,)
         ),
         TxnCommitted(8, 1),
     ),

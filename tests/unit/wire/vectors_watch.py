@@ -8,11 +8,11 @@ from flo.wire.messages.kv_watch import (
     KvChange,
     KvChanges,
     KvDeletePrefix,
-    KvPlace,
     KvPrefixDeleted,
     KvTtl,
     KvTtlLeft,
     KvWatch,
+    KvWatchCursor,
 )
 from tests.unit.wire.vector_files import as_bytes, as_dict, as_integer, as_list
 
@@ -34,9 +34,9 @@ def _optional(given: Json) -> bytes | None:
     return None if given is None else as_bytes(given)
 
 
-def _place(given: Json) -> KvPlace:
+def _place(given: Json) -> KvWatchCursor:
     gone, written, since, listed = as_list(given)
-    return KvPlace(_number(gone), _number(written), _number(since), _optional(listed))
+    return KvWatchCursor(_number(gone), _number(written), _number(since), _optional(listed))
 
 
 def _ttl(vector: Vector) -> Body:

@@ -3,14 +3,14 @@
 import json
 from random import Random
 
-from cluster.engine.workflows.cache import Loaded, Memory
+from cluster.engine.workflows.cache import LoadedProgram, WorkflowCache
 from cluster.engine.workflows.core import decide
 from cluster.engine.workflows.definition import parse
 from cluster.engine.workflows.program import unpack_program
 from cluster.engine.workflows.state import decode_memo, encode_memo
-from cluster.engine.workflows.task import Turn
+from cluster.engine.workflows.task import WorkflowTask
 from flo.wire.messages.run import RunReport, Step, Task
-from flo.wire.messages.workflow_terms import Standing
+from flo.wire.messages.workflow_terms import WorkflowMemo
 from flo.wire.run_terms import REPORT_BYTES_MAX, WAITS_MAX, Next, StepKind, StepStatus
 from flo.wire.runs import run_shapes
 from flo.wire.shapes import pack, unpack
@@ -25,8 +25,8 @@ class Workflow:
     def __init__(self, text):
         parsed = parse((HEAD + text).encode())
         assert not parsed.mistakes
-        self.loaded = Loaded(unpack_program(parsed.stored)[0], 1)
-        self.memory = Memory()
+        self.loaded = LoadedProgram(unpack_program(parsed.stored)[0], 1)
+        self.memory = WorkflowCache()
         self.chance = Random(1)
         self.now_ms = 1_000_000
         self.events = []
@@ -84,7 +84,7 @@ class Run:
             head = (self._id, 1, b"@workflow/w", self.input, 1, 1, 0, 0, 0, b"", self._parent)
             task = Task(*head, self.memo, self.order, len(self.all), tuple(self.all[-1:]))
             workflow, state = self.workflow, decode_memo(self.memo)
-            turn = Turn(workflow.loaded, state, task, self, workflow.memory)
+            turn = WorkflowTask(workflow.loaded, state, task, self, workflow.memory)
             assert next(decide(turn).__await__(), "ended") == "ended"
             self.memo = encode_memo(state, "1", turn.signal)
             self._store(turn)
@@ -158,7 +158,7 @@ class Run:
 
     @property
     def standing(self):
-        return Standing(*unpack(self.memo))
+        return WorkflowMemo(*unpack(self.memo))
 
     @property
     def kinds(self):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.engine.workflows.cache import Bounded
+from cluster.engine.workflows.cache import LruCache
 from flo.wire.run_terms import Next
 from tests.unit.workflows.kit import Workflow
 
@@ -122,7 +122,7 @@ def test_the_notes_of_the_largest_plan_fit_a_report():
 
 
 def test_memory_is_bounded():
-    cache = Bounded(3000)
+    cache = LruCache(3000)
     for key in range(3):
         cache.put(key, key, 1000)
         cache.get(0)

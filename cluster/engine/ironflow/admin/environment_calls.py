@@ -3,7 +3,7 @@
 from cluster.engine.ironflow.admin import environments
 from cluster.engine.ironflow.admin.fields import fields_of
 from cluster.engine.ironflow.admin.records import Environment
-from cluster.engine.ironflow.calls import Call, Message, Reply, Rest, Route, Rpc
+from cluster.engine.ironflow.calls import Call, Message, Reply, RestRoute, Route, Rpc
 from cluster.engine.ironflow.values import time_text
 
 
@@ -69,10 +69,10 @@ async def _rotate_key(call: Call, request: Message) -> Message:
 
 
 ROUTES: tuple[Route, ...] = (
-    Rest("POST", "/api/v1/environments", _post),
-    Rest("GET", "/api/v1/environments", _get_all),
-    Rest("PUT", "/api/v1/environments/{id}", _put),
-    Rest("DELETE", "/api/v1/environments/{id}", _remove),
+    RestRoute("POST", "/api/v1/environments", _post),
+    RestRoute("GET", "/api/v1/environments", _get_all),
+    RestRoute("PUT", "/api/v1/environments/{id}", _put),
+    RestRoute("DELETE", "/api/v1/environments/{id}", _remove),
     Rpc("EnvironmentService/CreateEnvironment", _create),
     Rpc("EnvironmentService/GetEnvironment", _get),
     Rpc("EnvironmentService/ListEnvironments", _list),

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from cluster.engine.auth import Denial, KeyEntry, KeyOrder, KeyReport
+from cluster.engine.auth import Denial, KeyEntry, KeyReport, KeyRequest
 from cluster.engine.ironflow.calls import ApiError, Call, invalid, not_found
 from flo._util.api_keys import digest_of, looks_like_key, name_problem, new_key
 from flo.wire.messages.access import KEY_NAME_BYTES_MAX, PAGE_MAX
@@ -26,7 +26,7 @@ def checked_name(name: str) -> str:
 async def every_key(call: Call) -> list[KeyEntry]:
     found: list[KeyEntry] = []
     while True:
-        page = await _run(call, KeyOrder("list", found[-1].name if found else "", limit=PAGE_MAX))
+        page = await _run(call, KeyRequest("list", found[-1].name if found else "", limit=PAGE_MAX))
         found += page.keys
         if not page.more or not page.keys:
             return found
@@ -34,7 +34,7 @@ async def every_key(call: Call) -> list[KeyEntry]:
 
 async def find(call: Call, name: str) -> KeyEntry | None:
     before = f"{name[:-1]}{chr(ord(name[-1]) - 1)}~"[:KEY_NAME_BYTES_MAX]
-    page = await _run(call, KeyOrder("list", before))
+    page = await _run(call, KeyRequest("list", before))
     return next((each for each in page.keys if each.name == name), None)
 
 
@@ -45,7 +45,7 @@ async def get(call: Call, name: str) -> KeyEntry:
     return found
 
 
-async def issue(call: Call, order: KeyOrder) -> tuple[str, KeyReport]:
+async def issue(call: Call, order: KeyRequest) -> tuple[str, KeyReport]:
     """Runs an order that needs a new key. That never leaves the engine but in the reply."""
     key = new_key()
     return key, await _run(call, order._replace(digest=digest_of(key.encode()).hex()))
@@ -55,14 +55,14 @@ async def rotate(call: Call, entry: KeyEntry) -> tuple[str, KeyReport]:
     if 0 < entry.expires_ms <= call.gateway.now_ms():
         message = f"the key {entry.name!r} has expired: delete it, and create a new one"
         raise ApiError("failed_precondition", message)
-    return await issue(call, KeyOrder("rotate", entry.name))
+    return await issue(call, KeyRequest("rotate", entry.name))
 
 
 async def remove(call: Call, name: str) -> KeyReport:
-    return await _run(call, KeyOrder("remove", checked_name(name)))
+    return await _run(call, KeyRequest("remove", checked_name(name)))
 
 
-async def _run(call: Call, order: KeyOrder) -> KeyReport:
+async def _run(call: Call, order: KeyRequest) -> KeyReport:
     """Repeats the order through a change of leader. Raises ApiError."""
     assert call.visit is not None
     now = asyncio.get_running_loop().time

@@ -1,10 +1,10 @@
 """The REST routes of API keys. These are the cluster's own keys, and the id of one is its name."""
 
-from cluster.engine.auth import KeyEntry, KeyOrder, KeyReport
+from cluster.engine.auth import KeyEntry, KeyReport, KeyRequest
 from cluster.engine.ironflow import catalog
 from cluster.engine.ironflow.admin import key_requests as orders
 from cluster.engine.ironflow.admin.fields import environment_of, fields_of
-from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, Rest, Route, invalid
+from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, RestRoute, Route, invalid
 from cluster.engine.ironflow.errors import enterprise_only
 from cluster.engine.ironflow.values import field, time_text
 from flo._util.api_keys import KEY_PREFIX
@@ -55,7 +55,7 @@ def _right_of(roles: list[object]) -> int:
     return max(rights, default=WRITE)
 
 
-def _order_of(body: Message) -> KeyOrder:
+def _order_of(body: Message) -> KeyRequest:
     if "envId" in body and "env_id" not in body:  # As the page of the JavaScript SDK has it.
         body = {"env_id" if name == "envId" else name: value for name, value in body.items()}
     # A misspelt field would make a key that reaches further, or lasts longer, than was meant.
@@ -68,7 +68,7 @@ def _order_of(body: Message) -> KeyOrder:
     if field(body, "tool_scopes", []):
         raise ApiError("unimplemented", "Flo does not support agent tools: omit tool_scopes")
     expires_in = field(body, "expires_in", "")
-    return KeyOrder(
+    return KeyRequest(
         "create",
         orders.checked_name(field(body, "name", "")),
         right=_right_of(field(body, "role_ids", [])),
@@ -110,9 +110,9 @@ async def _delete(call: Call) -> Reply:
 
 
 ROUTES: tuple[Route, ...] = (
-    Rest("POST", "/api/v1/apikeys", _create),
-    Rest("GET", "/api/v1/apikeys", _list),
-    Rest("GET", "/api/v1/apikeys/{id}", _get),
-    Rest("DELETE", "/api/v1/apikeys/{id}", _delete),
-    Rest("POST", "/api/v1/apikeys/{id}/rotate", _rotate),
+    RestRoute("POST", "/api/v1/apikeys", _create),
+    RestRoute("GET", "/api/v1/apikeys", _list),
+    RestRoute("GET", "/api/v1/apikeys/{id}", _get),
+    RestRoute("DELETE", "/api/v1/apikeys/{id}", _delete),
+    RestRoute("POST", "/api/v1/apikeys/{id}/rotate", _rotate),
 )

@@ -15,7 +15,7 @@ from cluster.engine.ironflow.calls import (
     Call,
     Message,
     Reply,
-    Rest,
+    RestRoute,
     Route,
     invalid,
     not_found,
@@ -110,8 +110,8 @@ async def _delete(call: Call) -> Reply:
 
 
 ROUTES: tuple[Route, ...] = (
-    Rest("POST", "/api/v1/projects", _create),
-    Rest("GET", "/api/v1/projects", _list),
-    Rest("PUT", "/api/v1/projects/{id}", _update),
-    Rest("DELETE", "/api/v1/projects/{id}", _delete),
+    RestRoute("POST", "/api/v1/projects", _create),
+    RestRoute("GET", "/api/v1/projects", _list),
+    RestRoute("PUT", "/api/v1/projects/{id}", _update),
+    RestRoute("DELETE", "/api/v1/projects/{id}", _delete),
 )

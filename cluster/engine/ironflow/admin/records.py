@@ -13,7 +13,7 @@ import json
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from cluster.engine.ironflow.calls import ApiError, Site
+from cluster.engine.ironflow.calls import ApiContext, ApiError
 from cluster.engine.ironflow.values import dump
 from flo.exceptions import ConflictError
 from flo.functions._store import system_keys as system
@@ -62,7 +62,7 @@ _Decide: TypeAlias = Callable[[Records], Record]
 
 
 class Registry:
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: ApiContext) -> None:
         self._site = site
         self._turn = asyncio.Lock()
         """Spares the calls of one engine their conflicts."""

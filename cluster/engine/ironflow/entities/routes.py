@@ -1,6 +1,6 @@
 """Entity streams, and the listing of events: the calls."""
 
-from cluster.engine.ironflow.calls import Rest, Route, Rpc
+from cluster.engine.ironflow.calls import RestRoute, Route, Rpc
 from cluster.engine.ironflow.entities import event_lists, history, reads, writes
 
 ROUTES: tuple[Route, ...] = (
@@ -12,10 +12,10 @@ ROUTES: tuple[Route, ...] = (
     Rpc("EntityStreamService/CreateSnapshot", writes.create_snapshot),
     Rpc("EntityStreamService/GetSnapshot", writes.get_snapshot),
     Rpc("EntityStreamService/DeleteStream", writes.delete_stream),
-    Rest("GET", "/api/v1/streams", reads.rest_list),
-    Rest("GET", "/api/v1/streams/{id}/history", reads.rest_history),
-    Rest("GET", "/api/v1/runs/{id}/streams", reads.rest_of_run),
-    Rest("GET", "/api/v1/events", event_lists.list_events),
-    Rest("GET", "/api/v1/events/names", event_lists.list_names),
-    Rest("GET", "/api/v1/events/{id}", event_lists.get_event),
+    RestRoute("GET", "/api/v1/streams", reads.rest_list),
+    RestRoute("GET", "/api/v1/streams/{id}/history", reads.rest_history),
+    RestRoute("GET", "/api/v1/runs/{id}/streams", reads.rest_of_run),
+    RestRoute("GET", "/api/v1/events", event_lists.list_events),
+    RestRoute("GET", "/api/v1/events/names", event_lists.list_names),
+    RestRoute("GET", "/api/v1/events/{id}", event_lists.get_event),
 )

@@ -1,6 +1,6 @@
 """Pauses, edits, time travel and the audit trail of runs: the calls."""
 
-from cluster.engine.ironflow.calls import Rest, Route, Rpc
+from cluster.engine.ironflow.calls import RestRoute, Route, Rpc
 from cluster.engine.ironflow.history import audit, deletions, pauses, trails
 from cluster.engine.ironflow.history import time_travel as moments
 
@@ -14,6 +14,6 @@ ROUTES: tuple[Route, ...] = (
     Rpc("TimeTravelService/GetStepOutputAt", moments.step_output),
     Rpc("TimeTravelService/GetRunTimeline", trails.timeline),
     Rpc("AuditService/GetAuditTrail", trails.trail),
-    Rest("GET", "/api/v1/audit", audit.listing),
-    Rest("GET", "/api/v1/audit/settings", audit.settings),
+    RestRoute("GET", "/api/v1/audit", audit.listing),
+    RestRoute("GET", "/api/v1/audit/settings", audit.settings),
 )

@@ -11,7 +11,7 @@ from cluster.engine.ironflow.runs.inputs import event_of_run
 from cluster.engine.ironflow.runs.run_lists import PAGE_BYTES
 from cluster.engine.ironflow.values import stored, time_ms
 from flo.functions._history.core import History
-from flo.functions._history.entries import Mark, behind, entry_of, marks_of
+from flo.functions._history.entries import EntryPosition, behind, entry_of, marks_of
 from flo.functions._store.values import text_of
 from flo.functions.run_types import RunEntry
 from flo.wire.limits import U64_MAX
@@ -38,7 +38,7 @@ class Filter(NamedTuple):
     from_ms: int
     to_ms: int
 
-    def marks(self, history: History) -> list[Mark]:
+    def marks(self, history: History) -> list[EntryPosition]:
         return [
             mark
             for mark in marks_of(history)
@@ -53,7 +53,7 @@ def filter_of(event_type: str, since: str, until: str) -> Filter:
     return Filter(event_type, from_ms, to_ms)
 
 
-def after(marks: Sequence[Mark], cursor: str) -> Sequence[Mark]:
+def after(marks: Sequence[EntryPosition], cursor: str) -> Sequence[EntryPosition]:
     """Raises ApiError."""
     try:
         return behind(marks, cursor)
@@ -61,11 +61,11 @@ def after(marks: Sequence[Mark], cursor: str) -> Sequence[Mark]:
         raise invalid(str(error)) from None
 
 
-def _type_of(mark: Mark) -> str:
+def _type_of(mark: EntryPosition) -> str:
     return _RENAMED.get(mark.type, mark.type)
 
 
-def _named(history: History, mark: Mark, entry: RunEntry) -> Message:
+def _named(history: History, mark: EntryPosition, entry: RunEntry) -> Message:
     run_id = format_id(history.summary.run)
     step_id = "" if entry.step is None else steps.id_of(run_id, history.steps[entry.step])
     return {"id": f"{run_id}.{mark.place}", "event_type": _type_of(mark), "step_id": step_id}
@@ -93,7 +93,7 @@ class Page:
         self.place = ""
         """That of the last one."""
 
-    def add(self, history: History, marks: Iterable[Mark]) -> bool:
+    def add(self, history: History, marks: Iterable[EntryPosition]) -> bool:
         """Returns whether all have found room."""
         for mark in marks:
             if len(self.events) == self._limit or self._room < 0:

@@ -9,19 +9,19 @@ from pathlib import Path
 from time import perf_counter
 from typing import Any, cast
 
-from cluster.engine.auth import Porter
+from cluster.engine.auth import Authenticator
 from cluster.engine.ironflow import errors
 from cluster.engine.ironflow.calls import (
+    ApiContext,
     ApiError,
     Call,
     Duplex,
     Part,
-    Rest,
+    RestRoute,
     Route,
     Rpc,
-    Site,
-    Socket,
-    Watch,
+    SocketRoute,
+    WatchRoute,
 )
 from cluster.engine.ironflow.catalog import WEBSOCKET, call_of
 from cluster.engine.ironflow.http.auth import Admission, audited
@@ -31,7 +31,7 @@ from cluster.engine.ironflow.http.probes import Counts
 from cluster.engine.ironflow.http.routing import Router, query_of
 from cluster.engine.ironflow.large_replies import LARGE_REPLIES_MAX, ReplyPermit
 from flo.functions._store.gateway import Gateway
-from flo.web._guard import Guard
+from flo.web._guard import OriginGuard
 
 CALLS_MAX = 2_048
 """At once, with polls, streams and watches."""
@@ -55,13 +55,13 @@ _logger = logging.getLogger("flo.engine")
 
 
 class Api:
-    """Implements `Site`. `origins` and `hosts` are those of `Guard`."""
+    """Implements `ApiContext`. `origins` and `hosts` are those of `OriginGuard`."""
 
     def __init__(
         self,
         routes: Sequence[Route],
         gateway_of: Callable[[bytes], Gateway],
-        porter: Porter,
+        porter: Authenticator,
         origins: Sequence[str] = (),
         hosts: Iterable[str] = (),
         *,
@@ -72,7 +72,7 @@ class Api:
         self._gateway_of = gateway_of
         self.porter = porter
         self._admissions: set[Admission] = set()
-        self._guard = Guard(origins, hosts)
+        self._guard = OriginGuard(origins, hosts)
         self._common: Headers = [*_ALWAYS, (b"vary", b"Origin")] if origins else _ALWAYS
         self._parts: dict[object, object] = {}
         self._budget = Budget()
@@ -95,7 +95,7 @@ class Api:
         for admission in self._admissions:
             admission.review()
 
-    def part(self, make: Callable[[Site], Part]) -> Part:
+    def part(self, make: Callable[[ApiContext], Part]) -> Part:
         if make not in self._parts:
             self._parts[make] = make(self)
         return cast(Part, self._parts[make])
@@ -161,13 +161,13 @@ class Api:
             await exchange.refuse_method(error)
             return
         call = Call(self, self._gateway_of(namespace), headers, parts, query, b"", admission.visit)
-        if isinstance(route, Watch):
+        if isinstance(route, WatchRoute):
             await exchange.watch(route, call)
-        elif isinstance(route, Socket):
+        elif isinstance(route, SocketRoute):
             await exchange.socket(route, call)
         elif isinstance(route, Duplex):
             await exchange.duplex(route, call)
-        elif isinstance(route, Rest):
+        elif isinstance(route, RestRoute):
             await exchange.rest(route, call)
         elif isinstance(route, Rpc):
             await exchange.unary(route, call, await exchange.read())

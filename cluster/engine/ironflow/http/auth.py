@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from cluster.engine.auth import Denial, Porter
-from cluster.engine.ironflow.calls import ApiError, Call, Reply, Rest, Route
+from cluster.engine.auth import Authenticator, Denial
+from cluster.engine.ironflow.calls import ApiError, Call, Reply, RestRoute, Route
 from cluster.engine.ironflow.http.routing import Target, namespace_of
 from cluster.engine.ironflow.permissions import ANY_KEY, AUDITED, OF_CLUSTER, PUBLIC, RIGHTS
 from flo.exceptions import NotFoundError, ValidationError
@@ -24,7 +24,7 @@ class Admission:
 
     __slots__ = ("_is_socket", "_need", "_task", "ending", "visit")
 
-    def __init__(self, porter: Porter, scope: Mapping[str, Any]) -> None:
+    def __init__(self, porter: Authenticator, scope: Mapping[str, Any]) -> None:
         self._task = asyncio.current_task()
         self._is_socket = scope["type"] == "websocket"
         self._need: tuple[int, bytes | None, str] | None = None
@@ -97,7 +97,7 @@ def audited(route: Route, name: str) -> Route:
     """The route, with a record in the audit if `AUDITED` asks for one."""
     if name not in AUDITED:
         return route
-    assert isinstance(route, Rest)
+    assert isinstance(route, RestRoute)
     (action, part), inner = AUDITED[name], route.handle
 
     async def handle(call: Call) -> Reply:

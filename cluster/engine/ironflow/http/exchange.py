@@ -13,11 +13,11 @@ from cluster.engine.ironflow.calls import (
     Call,
     Duplex,
     Message,
-    Rest,
+    RestRoute,
     Rpc,
     ServerStream,
-    Socket,
-    Watch,
+    SocketRoute,
+    WatchRoute,
 )
 from cluster.engine.ironflow.http import added_fields, connect
 from cluster.engine.ironflow.http.bodies import SMALL_BYTES, Body, GoneError, Receive
@@ -108,7 +108,7 @@ class Exchange:
     async def read(self) -> bytes:
         return await self.body.read(self._receive, self.headers)
 
-    async def rest(self, route: Rest, call: Call) -> None:
+    async def rest(self, route: RestRoute, call: Call) -> None:
         # Large bodies share one budget, which callers without a key must not use up.
         self.body.most = SMALL_BYTES if self.name in PROBES else route.bytes_max or self.body.most
         if route.admit is not None and not _is_small(self.headers):
@@ -194,7 +194,7 @@ class Exchange:
             self.status = errors.status_of(refusal)
         await self._send({"type": "http.response.body", "body": connect.end_frame(refusal)})
 
-    async def watch(self, route: Watch, call: Call) -> None:
+    async def watch(self, route: WatchRoute, call: Call) -> None:
         task = asyncio.current_task()
         assert task is not None
 
@@ -214,7 +214,7 @@ class Exchange:
         finally:
             listening.cancel()
 
-    async def socket(self, route: Socket, call: Call) -> None:
+    async def socket(self, route: SocketRoute, call: Call) -> None:
         async def frames() -> AsyncIterator[bytes]:
             while (frame := await self._receive())["type"] != "websocket.disconnect":
                 if frame["type"] == "websocket.receive":
@@ -249,11 +249,11 @@ class Exchange:
     async def _say_all(self, batch: Batch) -> None:
         """ASGI sends one frame a call. So the first goes that way, which waits for a slow client
         and notices a closed connection, and the others go straight to uvicorn's transport."""
-        if Socket not in batch.encoded:
+        if SocketRoute not in batch.encoded:
             first, *others = map(values.dump, batch.items)
             frames = [Frame(Opcode.TEXT, each).serialize(mask=False) for each in others]
-            batch.encoded[Socket] = first.decode(), b"".join(frames)
-        text, rest = batch.encoded[Socket]
+            batch.encoded[SocketRoute] = first.decode(), b"".join(frames)
+        text, rest = batch.encoded[SocketRoute]
         await self._say({"type": "websocket.send", "text": text})
         transport = cast(Any, self._send).__self__.transport
         if rest and not transport.is_closing():

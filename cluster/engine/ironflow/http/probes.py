@@ -3,7 +3,7 @@
 import asyncio
 from collections import Counter, defaultdict
 
-from cluster.engine.ironflow.calls import Call, Message, Reply, Rest, Route, Rpc, Site
+from cluster.engine.ironflow.calls import ApiContext, Call, Message, Reply, RestRoute, Route, Rpc
 from cluster.engine.ironflow.values import time_text
 from flo._version import __version__
 from flo.exceptions import FloError
@@ -29,7 +29,7 @@ _TEXT = ("content-type", "text/plain; version=0.0.4; charset=utf-8")
 class Counts:
     """The calls of this engine, by their names in the catalog."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: ApiContext) -> None:
         self.under_way = 0
         self._answers: Counter[tuple[str, int]] = Counter()
         self._seconds: defaultdict[str, float] = defaultdict(float)
@@ -109,9 +109,9 @@ async def _metrics(call: Call) -> Reply:
 
 
 ROUTES: list[Route] = [
-    Rest("GET", "/health", _health),
-    Rest("GET", "/ready", _ready),
-    Rest("GET", "/metrics", _metrics),
-    Rest("GET", "/api/v1/capabilities", _capabilities),
+    RestRoute("GET", "/health", _health),
+    RestRoute("GET", "/ready", _ready),
+    RestRoute("GET", "/metrics", _metrics),
+    RestRoute("GET", "/api/v1/capabilities", _capabilities),
     Rpc("IronflowService/Health", _health_rpc),
 ]

@@ -12,9 +12,9 @@ from cluster.engine.ironflow.calls import (
     Call,
     Message,
     Reply,
-    Rest,
+    RestRoute,
     Route,
-    Watch,
+    WatchRoute,
     invalid,
     not_found,
 )
@@ -203,13 +203,13 @@ _BUCKETS = "/api/v1/kv/buckets"
 _KEY = _BUCKETS + "/{bucket}/keys/{key*}"
 
 ROUTES: tuple[Route, ...] = (
-    Rest("POST", _BUCKETS, create_bucket),
-    Rest("GET", _BUCKETS, list_buckets),
-    Rest("GET", _BUCKETS + "/{bucket}", get_bucket),
-    Rest("DELETE", _BUCKETS + "/{bucket}", delete_bucket),
-    Rest("GET", _BUCKETS + "/{bucket}/keys", list_keys),
-    Rest("GET", _KEY, get_key),
-    Rest("PUT", _KEY, put_key),
-    Rest("DELETE", _KEY, delete_key),
-    Watch(_BUCKETS + "/{bucket}/watch", watch_bucket),
+    RestRoute("POST", _BUCKETS, create_bucket),
+    RestRoute("GET", _BUCKETS, list_buckets),
+    RestRoute("GET", _BUCKETS + "/{bucket}", get_bucket),
+    RestRoute("DELETE", _BUCKETS + "/{bucket}", delete_bucket),
+    RestRoute("GET", _BUCKETS + "/{bucket}/keys", list_keys),
+    RestRoute("GET", _KEY, get_key),
+    RestRoute("PUT", _KEY, put_key),
+    RestRoute("DELETE", _KEY, delete_key),
+    WatchRoute(_BUCKETS + "/{bucket}/watch", watch_bucket),
 )

@@ -2,7 +2,15 @@
 
 from collections.abc import AsyncIterator
 
-from cluster.engine.ironflow.calls import Call, Message, Reply, Rest, Route, Watch, not_found
+from cluster.engine.ironflow.calls import (
+    Call,
+    Message,
+    Reply,
+    RestRoute,
+    Route,
+    WatchRoute,
+    not_found,
+)
 from cluster.engine.ironflow.kv.rows import CONFIG, PUT, Entry
 from cluster.engine.ironflow.kv.store import READS_MAX, Store, condition_of, key_of
 from cluster.engine.ironflow.kv.watch import Watcher
@@ -76,10 +84,10 @@ def _shown(entry: Entry) -> Message:
 _CONFIG = "/api/v1/config/{name}"
 
 ROUTES: tuple[Route, ...] = (
-    Rest("GET", "/api/v1/config", list_configs),
-    Rest("GET", _CONFIG, get_config),
-    Rest("POST", _CONFIG, set_config),
-    Rest("PATCH", _CONFIG, patch_config),
-    Rest("DELETE", _CONFIG, delete_config),
-    Watch(_CONFIG + "/watch", watch_config),
+    RestRoute("GET", "/api/v1/config", list_configs),
+    RestRoute("GET", _CONFIG, get_config),
+    RestRoute("POST", _CONFIG, set_config),
+    RestRoute("PATCH", _CONFIG, patch_config),
+    RestRoute("DELETE", _CONFIG, delete_config),
+    WatchRoute(_CONFIG + "/watch", watch_config),
 )

@@ -5,7 +5,7 @@ A *store* is a bucket, or all config documents of an environment. Its home, `@bu
 
     bucket                      the settings and the *life*: a random name, new for each creation
     deleted                     says that the feed of a deleted bucket is still to be removed
-    in/<life>/h/<key>           the key's `Head`, small so that listings read no values
+    in/<life>/h/<key>           the key's `StoreHeader`, small so that listings read no values
     in/<life>/v/<place>/<key>   a ring of `history` entries; the version of each is its revision
     in/<life>/used              the `Usage`, if the bytes have a limit
     mark/<mark>                 empty; its version is the revision of a record of the feed
@@ -47,7 +47,7 @@ class Settings(NamedTuple):
     history: int = 1
 
 
-class Head(NamedTuple):
+class StoreHeader(NamedTuple):
     is_live: bool = False
     newest: int = -1
     """The number of the newest entry. Its place in the ring is that modulo `history`."""
@@ -81,7 +81,7 @@ class Change(NamedTuple):
     entry: Entry
 
 
-def encode(fields: Settings | Head | Usage) -> bytes:
+def encode(fields: Settings | StoreHeader | Usage) -> bytes:
     return json.dumps(fields._asdict(), separators=(",", ":")).encode()
 
 
@@ -89,8 +89,8 @@ def settings_of(row: SystemRow) -> Settings:
     return Settings(**json.loads(row.value))
 
 
-def head_of(row: SystemRow | None) -> Head:
-    return Head() if row is None else Head(**json.loads(row.value))
+def head_of(row: SystemRow | None) -> StoreHeader:
+    return StoreHeader() if row is None else StoreHeader(**json.loads(row.value))
 
 
 def usage_of(row: SystemRow | None) -> Usage:

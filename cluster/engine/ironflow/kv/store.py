@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import ApiError, Call, invalid, not_found
 from cluster.engine.ironflow.kv import rows
-from cluster.engine.ironflow.kv.rows import DELETE, PUT, Change, Entry, Head, Settings, Usage
-from cluster.engine.ironflow.shared_state import Sharing
+from cluster.engine.ironflow.kv.rows import DELETE, PUT, Change, Entry, Settings, StoreHeader, Usage
+from cluster.engine.ironflow.shared_state import SharedState
 from flo.exceptions import ConflictError
 from flo.functions._store import system_keys as system
 from flo.wire.limits import U64_MAX
@@ -101,21 +101,21 @@ class Store:
 
     def __init__(self, call: Call, home: bytes, row: SystemRow | None = None) -> None:
         self.gateway = call.gateway
-        self.sharing = call.site.part(Sharing)
+        self.sharing = call.site.part(SharedState)
         self.home = home
         self.slot = call.gateway.home(home)
         self.settings = Settings() if row is None else rows.settings_of(row)
         self._alive = {} if row is None else {row.key: row.version}
         self._inside = system_key(home, b"%b%b/" % (rows.LIVES, self.settings.life.encode()))
 
-    async def get(self, key: str, head: Head | None = None) -> Entry | None:
+    async def get(self, key: str, head: StoreHeader | None = None) -> Entry | None:
         """The newest entry, which may be a tombstone. It may be newer than `head`."""
         if self.settings.history == 1:
             return await self._entry(key, 0)
         newest = (head or rows.head_of(await self._row(self._head_key(key)))).newest
         return None if newest < 0 else await self._entry(key, newest)
 
-    async def get_all(self, heads: Sequence[tuple[str, Head]]) -> list[Entry]:
+    async def get_all(self, heads: Sequence[tuple[str, StoreHeader]]) -> list[Entry]:
         found = await asyncio.gather(*[self.get(*each) for each in heads])
         return [entry for entry in found if entry]
 
@@ -128,11 +128,11 @@ class Store:
             entry = older if older and older.number == entry.number - 1 else None
         return found[::-1]
 
-    async def heads(self, prefix: str = "") -> AsyncIterator[tuple[str, Head]]:
+    async def heads(self, prefix: str = "") -> AsyncIterator[tuple[str, StoreHeader]]:
         async for row in rows.read_all(self.gateway, self.slot, self._head_key(prefix)):
             yield self._named(row)
 
-    async def page(self, prefix: str, after: str) -> tuple[list[tuple[str, Head]], bool]:
+    async def page(self, prefix: str, after: str) -> tuple[list[tuple[str, StoreHeader]], bool]:
         """Some of `heads`, and whether more follow."""
         ends = self._head_key(prefix), self._head_key(after) if after else b""
         page = await rows.read_page(self.gateway, self.slot, *ends)
@@ -174,7 +174,7 @@ class Store:
         is_blind = settings.history == 1 and not settings.max_bytes and condition == Condition()
         if is_blind and isinstance(value, bytes):
             entry = self._new_entry(key, value)
-            return await self._commit({}, self._rows_of(entry, Head())[1], entry)
+            return await self._commit({}, self._rows_of(entry, StoreHeader())[1], entry)
         turn = self.gateway.namespace, self._inside, "" if settings.max_bytes else key
         async with self.sharing.lock(turn):
             while True:
@@ -195,7 +195,7 @@ class Store:
         entry, expected = self._new_entry(key, value), {self._head_key(key): version}
         if purges:
             ring = [self._entry_key(key, place) for place in range(len(old.sizes) or 1)]
-            new, writes = Head(), [SystemChange(each, None) for each in (*expected, *ring)]
+            new, writes = StoreHeader(), [SystemChange(each, None) for each in (*expected, *ring)]
         else:
             new, writes = self._rows_of(entry, old)
         if self.settings.max_bytes and (growth := sum(new.sizes) - sum(old.sizes)):
@@ -211,7 +211,7 @@ class Store:
             raise ApiError("invalid_argument", message, status=413)
         return Entry(key, DELETE if value is None else PUT, self.gateway.now_ms(), value or b"")
 
-    def _rows_of(self, entry: Entry, old: Head) -> tuple[Head, list[SystemChange]]:
+    def _rows_of(self, entry: Entry, old: StoreHeader) -> tuple[StoreHeader, list[SystemChange]]:
         history, ttl_ms = self.settings.history, 1000 * self.settings.ttl_seconds
         entry = entry._replace(number=old.newest + 1 if history > 1 else 0)
         is_live, place = _is_live(entry), entry.number % history
@@ -219,7 +219,7 @@ class Store:
             ttl_ms = _TOMBSTONE_KEEP_MS
         size = len(entry.key.encode()) + len(entry.value) if is_live else 0
         sizes = (*old.sizes[:place], size, *old.sizes[place + 1 :])
-        head = Head(is_live, entry.number, sizes)
+        head = StoreHeader(is_live, entry.number, sizes)
         return head, [
             SystemChange(self._head_key(entry.key), rows.encode(head), ttl_ms),
             SystemChange(self._entry_key(entry.key, place), rows.encode_entry(entry), ttl_ms),
@@ -288,7 +288,7 @@ class Store:
     def _head_key(self, key: str) -> bytes:
         return b"%bh/%b" % (self._inside, key.encode())
 
-    def _named(self, head: SystemRow) -> tuple[str, Head]:
+    def _named(self, head: SystemRow) -> tuple[str, StoreHeader]:
         return head.key[len(self._head_key("")) :].decode(), rows.head_of(head)
 
     def _entry_key(self, key: str, place: int) -> bytes:

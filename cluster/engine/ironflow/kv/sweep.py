@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from cluster.engine.ironflow.calls import Call
 from cluster.engine.ironflow.kv import rows
-from cluster.engine.ironflow.shared_state import Sharing
+from cluster.engine.ironflow.shared_state import SharedState
 from flo.exceptions import ConflictError, FloError
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
@@ -40,7 +40,7 @@ async def homes(gateway: Gateway) -> AsyncIterator[tuple[bytes, SystemRow | None
 
 def resume(call: Call) -> None:
     """Sweeps the environment now and then, for what a stopped engine has left."""
-    sharing, now_ms = call.site.part(Sharing), call.gateway.now_ms()
+    sharing, now_ms = call.site.part(SharedState), call.gateway.now_ms()
     chore = call.gateway.namespace, rows.BUCKETS
     if sharing.is_due(chore, now_ms, _PERIOD_MS):
         sharing.done(chore, now_ms)

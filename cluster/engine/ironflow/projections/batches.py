@@ -24,7 +24,7 @@ from flo.functions._sourcing.projection_rows import (
     GLOBAL,
     MANAGED,
     State,
-    Stored,
+    StoredProjection,
     state_change,
 )
 from flo.functions._sourcing.projections import Projections
@@ -42,7 +42,7 @@ _TRIES_SILENT = 2
 """One unanswered batch may be a worker's restart, so it is not reported."""
 
 
-class Handout(NamedTuple):
+class DeliveredBatch(NamedTuple):
     """The batch that was handed out last."""
 
     life: str = ""
@@ -57,9 +57,9 @@ class Handout(NamedTuple):
     late_ms: int = 0
     """Until then a second answer may come to a batch that was handed out more than once."""
 
-    def answered(self) -> "Handout":
+    def answered(self) -> "DeliveredBatch":
         late_ms = self.due_ms if self.tries > 1 else self.late_ms
-        return Handout(self.life, singly_to=self.singly_to, late_ms=late_ms)
+        return DeliveredBatch(self.life, singly_to=self.singly_to, late_ms=late_ms)
 
 
 def refuse_stream(call: Call) -> ApiError | None:
@@ -118,7 +118,7 @@ def _is_batched(call: Call, request: Message) -> bool:
     return not (dialects.of_request(call.headers).reloads_projections or running.token_of(request))
 
 
-def _is_out(stored: Stored, now_ms: int) -> bool:
+def _is_out(stored: StoredProjection, now_ms: int) -> bool:
     """Whether an answer is awaited; also one from before a rebuild, which could otherwise pass for
     that of the next batch."""
     out = _handout_of(stored)
@@ -126,13 +126,13 @@ def _is_out(stored: Stored, now_ms: int) -> bool:
 
 
 async def _next(
-    call: Call, core: Projections, stored: Stored, limit: int, may_wait: bool
+    call: Call, core: Projections, stored: StoredProjection, limit: int, may_wait: bool
 ) -> Message | None:
     """The next batch, or None after passing over the events of others. Raises ConflictError."""
     loop, progress = asyncio.get_running_loop(), stored.progress
     out = _handout_of(stored)
     if out.life != progress.life:
-        out = Handout(progress.life)
+        out = DeliveredBatch(progress.life)
     elif out.ends and out.ends[-1] > progress.position:
         out = out._replace(singly_to=max(out.singly_to, *out.ends))
     else:
@@ -169,7 +169,9 @@ def _batch_of(
     return items
 
 
-async def _hand_out(core: Projections, stored: Stored, out: Handout, items: list[Item]) -> Message:
+async def _hand_out(
+    core: Projections, stored: StoredProjection, out: DeliveredBatch, items: list[Item]
+) -> Message:
     progress, is_managed = stored.progress, stored.definition.mode == MANAGED
     key, event = items[0].key, items[0].event
     if out.tries >= _TRIES_SILENT and not progress.error:
@@ -191,7 +193,9 @@ async def _hand_out(core: Projections, stored: Stored, out: Handout, items: list
     return reply
 
 
-async def _reply(core: Projections, stored: Stored, key: str, items: list[Item]) -> Message:
+async def _reply(
+    core: Projections, stored: StoredProjection, key: str, items: list[Item]
+) -> Message:
     events, state = list(map(running.event_message, items)), None
     if stored.definition.mode == MANAGED:
         state = await core.state(stored, key)
@@ -237,7 +241,7 @@ async def _complain(core: Projections, request: Message, position: StreamId, err
             await core.commit(stored, stored.progress._replace(error=error))
 
 
-def _unwanted(stored: Stored) -> ApiError:
+def _unwanted(stored: StoredProjection) -> ApiError:
     return ApiError(
         "aborted",
         f"the projection {stored.definition.name!r} was rebuilt, or delivered no batch that ends "
@@ -245,14 +249,14 @@ def _unwanted(stored: Stored) -> ApiError:
     )
 
 
-def _handout_of(stored: Stored) -> Handout:
+def _handout_of(stored: StoredProjection) -> DeliveredBatch:
     if stored.batch is None:
-        return Handout()
-    out = Handout(*json.loads(stored.batch.value))
+        return DeliveredBatch()
+    out = DeliveredBatch(*json.loads(stored.batch.value))
     ends = tuple([StreamId(*each) for each in out.ends])
     return out._replace(ends=ends, singly_to=StreamId(*out.singly_to))
 
 
-def _change(stored: Stored, out: Handout) -> SystemChange:
+def _change(stored: StoredProjection, out: DeliveredBatch) -> SystemChange:
     """It expires, and so may outlast its projection, as a save may."""
     return SystemChange(stored.key(BATCH), json.dumps(out).encode(), _KEEP_MS)

@@ -1,6 +1,6 @@
 """Projections that workers run: the calls."""
 
-from cluster.engine.ironflow.calls import Rest, Route, Rpc, ServerStream
+from cluster.engine.ironflow.calls import RestRoute, Route, Rpc, ServerStream
 from cluster.engine.ironflow.projections import batches, rest, running, views, waits
 
 _METHODS = {
@@ -31,17 +31,17 @@ ROUTES: tuple[Route, ...] = (
     *[Rpc(f"ProjectionService/{name}", handle) for name, handle in _METHODS.items()],
     ServerStream("ProjectionService/StreamProjectionEvents", running.stream, batches.refuse_stream),
     ServerStream("ProjectionService/WaitProjectionCatchupStream", waits.catchup_stream),
-    Rest("GET", _ALL, rest.listing),
-    Rest("GET", _ONE, rest.get),
-    Rest("DELETE", _ONE, rest.named(views.delete)),
-    Rest("GET", f"{_ONE}/status", rest.status),
-    Rest("GET", f"{_ONE}/partitions", rest.partitions),
-    Rest("GET", f"{_ONE}/rebuild", rest.rebuild_job),
-    Rest("POST", f"{_ONE}/rebuild", rest.rebuild),
-    Rest("POST", f"{_ONE}/cancel", rest.named(views.cancel)),
-    Rest("POST", f"{_ONE}/pause", rest.named(views.pause)),
-    Rest("POST", f"{_ONE}/resume", rest.named(views.resume)),
-    Rest("GET", f"{_ONE}/catchup", rest.catchup),
-    Rest("POST", f"{_ALL}/catchup/batch", rest.catchup_batch),
-    Rest("POST", f"{_ALL}/wait-for-event", rest.for_event),
+    RestRoute("GET", _ALL, rest.listing),
+    RestRoute("GET", _ONE, rest.get),
+    RestRoute("DELETE", _ONE, rest.named(views.delete)),
+    RestRoute("GET", f"{_ONE}/status", rest.status),
+    RestRoute("GET", f"{_ONE}/partitions", rest.partitions),
+    RestRoute("GET", f"{_ONE}/rebuild", rest.rebuild_job),
+    RestRoute("POST", f"{_ONE}/rebuild", rest.rebuild),
+    RestRoute("POST", f"{_ONE}/cancel", rest.named(views.cancel)),
+    RestRoute("POST", f"{_ONE}/pause", rest.named(views.pause)),
+    RestRoute("POST", f"{_ONE}/resume", rest.named(views.resume)),
+    RestRoute("GET", f"{_ONE}/catchup", rest.catchup),
+    RestRoute("POST", f"{_ALL}/catchup/batch", rest.catchup_batch),
+    RestRoute("POST", f"{_ALL}/wait-for-event", rest.for_event),
 )

@@ -28,7 +28,7 @@ from flo.functions._sourcing.projection_rows import (
     Definition,
     Progress,
     State,
-    Stored,
+    StoredProjection,
     state_change,
 )
 from flo.functions._sourcing.projections import Projections
@@ -187,7 +187,7 @@ async def _advance(
         stored = await held(core, request)
 
 
-async def _is_newer(core: Projections, stored: Stored, key: str, state: State) -> bool:
+async def _is_newer(core: Projections, stored: StoredProjection, key: str, state: State) -> bool:
     """A runner without a lease may save the partitions of a batch in any order."""
     known = await core.state(stored, key)
     if known is None or known.position < state.position:
@@ -199,14 +199,18 @@ async def _is_newer(core: Projections, stored: Stored, key: str, state: State) -
 
 
 async def commit(
-    call: Call, core: Projections, stored: Stored, progress: Progress, *writes: SystemChange
+    call: Call,
+    core: Projections,
+    stored: StoredProjection,
+    progress: Progress,
+    *writes: SystemChange,
 ) -> None:
     now = await core.commit(stored, progress, writes)
     if stored.progress.is_rebuilding and not now.progress.is_rebuilding:
         sweep(call, core)
 
 
-async def _open(core: Projections, request: Message) -> Stored:
+async def _open(core: Projections, request: Message) -> StoredProjection:
     while True:
         stored = await held(core, request)
         progress = stored.progress
@@ -221,7 +225,7 @@ async def _open(core: Projections, request: Message) -> Stored:
             return stored
 
 
-async def held(core: Projections, request: Message) -> Stored:
+async def held(core: Projections, request: Message) -> StoredProjection:
     """The projection, if the caller may run it. One without a lease may while nobody has it."""
     name, token = request.get("name", ""), token_of(request)
     while True:
@@ -250,7 +254,7 @@ async def position_of(core: Projections, request: Message) -> StreamId:
     return position
 
 
-def _fence(stored: Stored) -> tuple[str, int, int]:
+def _fence(stored: StoredProjection) -> tuple[str, int, int]:
     progress = stored.progress
     return progress.life, progress.epoch, progress.feeds if progress.holder else 0
 
@@ -270,7 +274,7 @@ def event_message(item: Item) -> Message:
     }
 
 
-def _runnable(stored: Stored) -> Stored:
+def _runnable(stored: StoredProjection) -> StoredProjection:
     if stored.definition.mode == SQL:
         name = stored.definition.name
         raise ApiError(
@@ -280,7 +284,7 @@ def _runnable(stored: Stored) -> Stored:
     return stored
 
 
-def check_mode(stored: Stored, is_save: bool) -> None:
+def check_mode(stored: StoredProjection, is_save: bool) -> None:
     name, _, mode, *_ = stored.definition
     if (mode == MANAGED) != is_save:
         wanted = "SaveProjectionState" if mode == MANAGED else "AckProjectionEvents"

@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, not_found
-from cluster.engine.ironflow.shared_state import Sharing
+from cluster.engine.ironflow.shared_state import SharedState
 from cluster.engine.ironflow.sql.stores import Stores
 from cluster.engine.ironflow.topic_log import SharedLog
 from cluster.engine.ironflow.values import stored as decoded
@@ -12,7 +12,13 @@ from flo.exceptions import FloError
 from flo.functions._sourcing.event_search import find_event
 from flo.functions._sourcing.log import START, before, sequence_of
 from flo.functions._sourcing.projection_feed import key_of
-from flo.functions._sourcing.projection_rows import MANAGED, SQL, Rebuild, Stored, status_of
+from flo.functions._sourcing.projection_rows import (
+    MANAGED,
+    SQL,
+    Rebuild,
+    StoredProjection,
+    status_of,
+)
 from flo.functions._sourcing.projections import PROJECTIONS_MAX, Projections
 from flo.wire.messages.engine_terms import EVENTS
 from flo.wire.messages.stream import StreamId
@@ -27,14 +33,14 @@ def core_of(call: Call) -> Projections:
 
 def sweep(call: Call, core: Projections) -> None:
     async def work() -> None:
-        async with call.site.part(Sharing).lock((core.gateway.namespace, "former states")):
+        async with call.site.part(SharedState).lock((core.gateway.namespace, "former states")):
             with suppress(FloError):  # The next sweep goes on.
                 await core.sweep()
 
     call.site.spawn(work())
 
 
-async def here(call: Call, core: Projections, stored: Stored) -> Stored:
+async def here(call: Call, core: Projections, stored: StoredProjection) -> StoredProjection:
     """The projection; a SQL projection with the position and the error of this node's store."""
     if stored.definition.mode != SQL:
         return stored
@@ -169,11 +175,11 @@ async def delete(call: Call, request: Message) -> Message:
     return {"status": "deleted"}
 
 
-def mode_of(stored: Stored) -> str:
+def mode_of(stored: StoredProjection) -> str:
     return MANAGED if stored.definition.mode == SQL else stored.definition.mode
 
 
-def _info(call: Call, stored: Stored) -> Message:
+def _info(call: Call, stored: StoredProjection) -> Message:
     definition, progress = stored.definition, stored.progress
     info = {
         "name": definition.name,
@@ -200,7 +206,7 @@ def _info(call: Call, stored: Stored) -> Message:
     return info
 
 
-async def _job(core: Projections, stored: Stored) -> Message:
+async def _job(core: Projections, stored: StoredProjection) -> Message:
     name, job = stored.definition.name, stored.progress.rebuild
     if job is None:
         raise not_found(f"the projection {name!r} was never rebuilt")

@@ -9,7 +9,7 @@ from cluster.engine.ironflow.projections.views import core_of, here, mode_of, po
 from flo._validation.checks import within
 from flo.exceptions import NotFoundError, ValidationError
 from flo.functions._sourcing.log import id_of, is_shared, sequence_of
-from flo.functions._sourcing.projection_feed import Chase, key_of
+from flo.functions._sourcing.projection_feed import CatchUpWaiter, key_of
 from flo.functions._sourcing.projection_rows import MANAGED, SQL
 from flo.wire.messages.stream import StreamId
 
@@ -66,7 +66,7 @@ def _until(request: Message, most_ms: int) -> float:
     )
 
 
-async def _chase(call: Call, request: Message, target: StreamId | None = None) -> Chase:
+async def _chase(call: Call, request: Message, target: StreamId | None = None) -> CatchUpWaiter:
     core, key = core_of(call), request.get("partition", "")
     stored = await core.get(request.get("name", ""))
     if key and stored.definition.mode != MANAGED:
@@ -80,10 +80,10 @@ async def _chase(call: Call, request: Message, target: StreamId | None = None) -
         if is_shared(sequence):
             last = min((await core.log.info()).last, StreamId(target.timestamp_ms, 1 << 63))
             target = max(target, last)
-    return Chase(core, stored, target, key_of(key) if key and stored.definition.key else "")
+    return CatchUpWaiter(core, stored, target, key_of(key) if key and stored.definition.key else "")
 
 
-async def _wait(call: Call, chase: Chase, until: float) -> Message:
+async def _wait(call: Call, chase: CatchUpWaiter, until: float) -> Message:
     """It looks once also if the time is over."""
     loop, has_arrived = asyncio.get_running_loop(), False
     with suppress(TimeoutError):
@@ -106,7 +106,7 @@ async def _wait(call: Call, chase: Chase, until: float) -> Message:
     }
 
 
-async def _next(chase: Chase, wait_ms: int) -> None:
+async def _next(chase: CatchUpWaiter, wait_ms: int) -> None:
     definition = chase.stored.definition
     if chase.stored.progress.is_paused:
         message = f"the projection {definition.name!r} is paused: resume it"

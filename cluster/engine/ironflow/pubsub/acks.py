@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from cluster.engine.ironflow.calls import Call, Message, Site, invalid
+from cluster.engine.ironflow.calls import ApiContext, Call, Message, invalid
 from cluster.engine.ironflow.pubsub import groups
 from cluster.engine.ironflow.pubsub.deliveries import Delivery
 from cluster.engine.ironflow.values import dump, stored
@@ -78,34 +78,37 @@ def ack_of(request: Message) -> Ack:
 
 
 @dataclass(slots=True)
-class Held:
+class UnackedEvent:
     delivery: Delivery
     due: float
     """When it is delivered again, by the monotonic clock."""
 
 
-class Holder:
+class AckingSubscriber:
     """A subscriber whose events wait for acknowledgements."""
 
     def __init__(self, call: Call, subscriber_id: str, *, gets_notes: bool) -> None:
         self.call = call
         self.id = subscriber_id
-        self.held: dict[str, Held] = {}
+        self.held: dict[str, UnackedEvent] = {}
         self.changed = asyncio.Event()
         self._gets_notes = gets_notes
 
-    def take(self, ack: Ack) -> Held | None:
+    def take(self, ack: Ack) -> UnackedEvent | None:
         """Notes an acknowledgement in memory. If it returns an event, `store` must follow."""
         self.changed.set()
         return self.held.pop(ack.event_id, None)
 
-    async def store(self, ack: Ack, held: Held) -> None:
+    async def store(self, ack: Ack, held: UnackedEvent) -> None:
         """Makes an acknowledgement outlast the engine, if the subscription does."""
 
     @contextmanager
     def listed(self) -> Iterator[None]:
         """Lets AckEvent find it."""
-        holders, key = self.call.site.part(Holders).by_id, (self.call.gateway.namespace, self.id)
+        holders, key = (
+            self.call.site.part(AckingSubscribers).by_id,
+            (self.call.gateway.namespace, self.id),
+        )
         holders[key] = self
         try:
             yield
@@ -140,14 +143,14 @@ class Holder:
                 )
 
 
-class Holders:
+class AckingSubscribers:
     """A part of the site."""
 
-    def __init__(self, _site: Site) -> None:
-        self.by_id: dict[tuple[bytes, str], Holder] = {}
-        self._known: OrderedDict[tuple[groups.Place, StreamId], str] = OrderedDict()
+    def __init__(self, _site: ApiContext) -> None:
+        self.by_id: dict[tuple[bytes, str], AckingSubscriber] = {}
+        self._known: OrderedDict[tuple[groups.GroupAddress, StreamId], str] = OrderedDict()
 
-    async def event_id(self, gateway: Gateway, where: groups.Place, record: StreamId) -> str:
+    async def event_id(self, gateway: Gateway, where: groups.GroupAddress, record: StreamId) -> str:
         """Remembers it, since each acknowledgement searches the same pending records."""
         if (known := self._known.get((where, record))) is not None:
             return known
@@ -164,7 +167,7 @@ async def ack_event(call: Call, request: Message) -> Message:
     gateway, ack, subscriber = call.gateway, ack_of(request), request.get("consumer_id", "")
     if not _SUBSCRIBER.fullmatch(subscriber):
         raise invalid(f"invalid consumer id {subscriber!r:.80}: pass the event's subscription_id")
-    holder = call.site.part(Holders).by_id.get((gateway.namespace, subscriber))
+    holder = call.site.part(AckingSubscribers).by_id.get((gateway.namespace, subscriber))
     if holder is not None and (held := holder.take(ack)):
         await holder.store(ack, held)
         return {}
@@ -184,9 +187,9 @@ async def ack_event(call: Call, request: Message) -> Message:
 
 
 async def _pending(
-    call: Call, where: groups.Place, member: str, event_id: str
+    call: Call, where: groups.GroupAddress, member: str, event_id: str
 ) -> PendingEntry | None:
-    gateway, holders = call.gateway, call.site.part(Holders)
+    gateway, holders = call.gateway, call.site.part(AckingSubscribers)
     found: PendingList = await gateway.ask(
         GroupPending(*where, member.encode()), gateway.home(where.stream)
     )

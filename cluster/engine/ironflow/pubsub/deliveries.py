@@ -9,12 +9,12 @@ from time import monotonic
 from typing import NamedTuple
 
 from cluster.engine import expressions
-from cluster.engine.ironflow.calls import Batch, Message, Site
+from cluster.engine.ironflow.calls import ApiContext, Batch, Message
 from cluster.engine.ironflow.pubsub.field_filters import field_filter_of
-from cluster.engine.ironflow.shared_state import Sharing
+from cluster.engine.ironflow.shared_state import SharedState
 from cluster.engine.ironflow.values import stored, time_text
 from flo.functions._sourcing.log import Log, sequence_of
-from flo.functions._sourcing.subscribing import APPENDED, ENTITY, Choice
+from flo.functions._sourcing.subscribing import APPENDED, ENTITY, TopicFilter
 from flo.functions._store.topics import PUBLISHED
 from flo.wire.messages.stream import StreamId, StreamRecord
 
@@ -36,10 +36,10 @@ class Delivery(NamedTuple):
     attempt: int = 1
 
 
-class Form(NamedTuple):
+class DeliveryFormat(NamedTuple):
     """All that decides how a delivery looks. Subscriptions with the same id choose the same."""
 
-    shape: "Callable[[Form, Delivery], Message]"
+    shape: "Callable[[DeliveryFormat, Delivery], Message]"
     subscription_id: str
     namespace: str
     has_metadata: bool
@@ -48,7 +48,7 @@ class Form(NamedTuple):
         return Batch([self.shape(self, each) for each in deliveries])
 
 
-def as_message(form: Form, delivery: Delivery) -> Message:
+def as_message(form: DeliveryFormat, delivery: Delivery) -> Message:
     """A `SubscriptionEvent` of Connect."""
     message = {
         "subscription_id": form.subscription_id,
@@ -74,7 +74,7 @@ class Selection:
 
     def __init__(self, pattern: str, expression: str = "") -> None:
         """Raises ValidationError."""
-        self.choice = Choice(pattern)
+        self.choice = TopicFilter(pattern)
         self.filter = expression
         self._short = field_filter_of(expression)
         if expression and self._short is None:
@@ -106,10 +106,10 @@ class Page:
         self.records = records
         self._topics: dict[str, list[str]] = {}
         self._decoded: dict[tuple[str, int], Delivery | None] = {}
-        self._batches: dict[Form, Batch] = {}
-        self._locks: dict[Form, asyncio.Lock] = {}
+        self._batches: dict[DeliveryFormat, Batch] = {}
+        self._locks: dict[DeliveryFormat, asyncio.Lock] = {}
 
-    async def batch(self, selection: Selection, form: Form) -> Batch:
+    async def batch(self, selection: Selection, form: DeliveryFormat) -> Batch:
         if form not in self._batches:
             async with self._locks.setdefault(form, asyncio.Lock()):
                 if form not in self._batches:
@@ -165,8 +165,8 @@ class Pages:
     """A part of the site. Subscribers at one position get the same page, also a moment later, so
     they stay together. One that falls further behind reads by itself."""
 
-    def __init__(self, site: Site) -> None:
-        self._sharing = site.part(Sharing)
+    def __init__(self, site: ApiContext) -> None:
+        self._sharing = site.part(SharedState)
         self._recent: dict[Hashable, Page] = {}
         self._bytes = 0
         self._followers: Counter[tuple[bytes, bytes]] = Counter()

@@ -17,7 +17,7 @@ from cluster.engine.ironflow.pubsub.deliveries import Selection
 from cluster.engine.ironflow.topic_log import SharedLog
 from cluster.engine.ironflow.values import dump
 from flo.exceptions import ConflictError, NotFoundError
-from flo.functions._sourcing.subscribing import BEGIN_S, Choice, announce, keep, start_of
+from flo.functions._sourcing.subscribing import BEGIN_S, TopicFilter, announce, keep, start_of
 from flo.functions._store import system_keys as system
 from flo.functions._store.followers import id_after, position_of
 from flo.functions._store.gateway import Gateway
@@ -74,7 +74,7 @@ class Group(NamedTuple):
 _MUTABLE = tuple(Group._field_defaults)
 
 
-class Place(NamedTuple):
+class GroupAddress(NamedTuple):
     """Flo's own group: the first fields of its requests."""
 
     namespace: bytes
@@ -82,13 +82,13 @@ class Place(NamedTuple):
     group: bytes
 
 
-def place_of(gateway: Gateway, group_id: str) -> Place | None:
+def place_of(gateway: Gateway, group_id: str) -> GroupAddress | None:
     stream = _STREAMS.get(group_id[:3])
-    return None if stream is None else Place(gateway.namespace, stream, group_id.encode())
+    return None if stream is None else GroupAddress(gateway.namespace, stream, group_id.encode())
 
 
-def place(gateway: Gateway, group: Group) -> Place:
-    return Place(gateway.namespace, _STREAMS[group.id[:3]], group.id.encode())
+def place(gateway: Gateway, group: Group) -> GroupAddress:
+    return GroupAddress(gateway.namespace, _STREAMS[group.id[:3]], group.id.encode())
 
 
 def key_of(request: Message) -> bytes:
@@ -275,7 +275,7 @@ async def _shown(gateway: Gateway, group: Group) -> Message:
 
 async def _follow_runs(call: Call, *changed: Group) -> None:
     """Keeps the topics of runs going for as long as a group wants them."""
-    if not any(Choice(each.pattern).may_fit_runs for each in changed):
+    if not any(TopicFilter(each.pattern).may_fit_runs for each in changed):
         return
     is_done = asyncio.Event()
 
@@ -294,4 +294,4 @@ async def _follow_runs(call: Call, *changed: Group) -> None:
 
 
 async def _wants_runs(gateway: Gateway) -> bool:
-    return any(Choice(each.pattern).may_fit_runs for each in await _all(gateway))
+    return any(TopicFilter(each.pattern).may_fit_runs for each in await _all(gateway))

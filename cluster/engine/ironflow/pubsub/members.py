@@ -13,11 +13,11 @@ from typing import Any
 
 from cluster.engine.ironflow.calls import ApiError, Call, not_found
 from cluster.engine.ironflow.pubsub import groups
-from cluster.engine.ironflow.pubsub.acks import Ack, Held, Holder
+from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
 from cluster.engine.ironflow.pubsub.deliveries import Delivery, Page, Selection
 from flo.exceptions import FloError, NotFoundError
 from flo.functions._sourcing.log import Log
-from flo.functions._sourcing.subscribing import Announcer
+from flo.functions._sourcing.subscribing import RunTopicKeepalive
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages import group as wire
 from flo.wire.messages.access import WRITE
@@ -40,7 +40,7 @@ def check_right(call: Call) -> None:
         raise ApiError(*denial)
 
 
-class Member(Holder):
+class Member(AckingSubscriber):
     def __init__(
         self, call: Call, group: groups.Group, *, is_manual: bool = False, gets_notes: bool = True
     ) -> None:
@@ -61,7 +61,7 @@ class Member(Holder):
     def is_manual(self) -> bool:
         return self._wants_acks or self.group.ack_mode == "manual"
 
-    async def store(self, ack: Ack, held: Held) -> None:
+    async def store(self, ack: Ack, held: UnackedEvent) -> None:
         record = held.delivery.record
         body = wire.GroupSettle(*self._me, (ack.report(record.id, record.token),))
         with suppress(NotFoundError):
@@ -69,7 +69,7 @@ class Member(Holder):
 
     async def deliveries(self) -> AsyncGenerator[list[Delivery], None]:
         """The first list is empty, and says that it has joined."""
-        announcer = Announcer(self._gateway, self._selection.choice, lasting=True)
+        announcer = RunTopicKeepalive(self._gateway, self._selection.choice, lasting=True)
         try:
             await self._gateway.persist(partial(groups.configure, self._gateway, self.group))
             await self._write(wire.GroupJoin(*self._me))
@@ -123,7 +123,7 @@ class Member(Holder):
         await self._settle([each.record for each in chosen[count:]], Outcome.UNSEEN)
         found = await self._counted(chosen[:count])
         due = monotonic() + self.group.redeliver_delay_ms / 1000
-        self.held |= {each.event_id: Held(each, due) for each in found}
+        self.held |= {each.event_id: UnackedEvent(each, due) for each in found}
         self._taken = ()
         return found, len(records) == limit
 

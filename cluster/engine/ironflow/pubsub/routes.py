@@ -1,6 +1,6 @@
 """The routes of subscriptions and consumer groups."""
 
-from cluster.engine.ironflow.calls import Duplex, Route, Rpc, ServerStream, Socket
+from cluster.engine.ironflow.calls import Duplex, Route, Rpc, ServerStream, SocketRoute
 from cluster.engine.ironflow.pubsub import acks, groups, sockets, streams
 
 ROUTES: tuple[Route, ...] = (
@@ -13,5 +13,5 @@ ROUTES: tuple[Route, ...] = (
     Rpc("PubSubService/ListConsumerGroups", groups.list_groups),
     Rpc("PubSubService/UpdateConsumerGroup", groups.update_group),
     Rpc("PubSubService/DeleteConsumerGroup", groups.delete_group),
-    Socket("/ws", sockets.serve),
+    SocketRoute("/ws", sockets.serve),
 )

@@ -6,10 +6,10 @@ from contextlib import aclosing, suppress
 from functools import partial
 from time import monotonic
 
-from cluster.engine.ironflow.calls import ApiError, Batch, Call, Message, Site, invalid
+from cluster.engine.ironflow.calls import ApiContext, ApiError, Batch, Call, Message, invalid
 from cluster.engine.ironflow.errors import refusal_of
-from cluster.engine.ironflow.pubsub.acks import Ack, Held, Holder
-from cluster.engine.ironflow.pubsub.deliveries import Delivery, Form
+from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
+from cluster.engine.ironflow.pubsub.deliveries import Delivery, DeliveryFormat
 from cluster.engine.ironflow.pubsub.outbox import Outbox
 from cluster.engine.ironflow.pubsub.subscriptions import Options, Subscription
 from cluster.engine.ironflow.values import field, load_object, time_text
@@ -24,10 +24,10 @@ _NAME = "WebSocket /ws"
 _STORE_S = 30
 
 
-class _Count:
+class _SocketCount:
     """A part of the site."""
 
-    def __init__(self, _site: Site) -> None:
+    def __init__(self, _site: ApiContext) -> None:
         self.subscriptions = 0
 
 
@@ -39,7 +39,7 @@ def serve(call: Call, frames: AsyncIterator[bytes]) -> AsyncIterator[Message | B
 class _Connection:
     def __init__(self, call: Call) -> None:
         self._call = call
-        self._count = call.site.part(_Count)
+        self._count = call.site.part(_SocketCount)
         self._running: dict[str, tuple[Subscription, asyncio.Task[None], asyncio.Event]] = {}
         self.outbox = Outbox()
 
@@ -129,7 +129,7 @@ class _Connection:
             self._call.site.spawn(_store(holder, ack, held))
 
 
-async def _store(holder: Holder, ack: Ack, held: Held) -> None:
+async def _store(holder: AckingSubscriber, ack: Ack, held: UnackedEvent) -> None:
     """It outlasts the connection. If it fails, the event comes again."""
     with suppress(FloError):
         await holder.call.gateway.persist(partial(holder.store, ack, held), monotonic() + _STORE_S)
@@ -154,7 +154,7 @@ def _options_of(fields: Message) -> Options:
     )
 
 
-def _as_frame(form: Form, delivery: Delivery) -> Message:
+def _as_frame(form: DeliveryFormat, delivery: Delivery) -> Message:
     frame = {
         "type": "event",
         "subscriptionId": form.subscription_id,

@@ -7,8 +7,8 @@ from contextlib import aclosing
 from cluster.engine.ironflow.calls import ApiError, Batch, Call, Message, invalid
 from cluster.engine.ironflow.errors import refusal_of
 from cluster.engine.ironflow.pubsub import groups
-from cluster.engine.ironflow.pubsub.acks import Ack, Held, ack_of
-from cluster.engine.ironflow.pubsub.deliveries import Delivery, Form, as_message
+from cluster.engine.ironflow.pubsub.acks import Ack, UnackedEvent, ack_of
+from cluster.engine.ironflow.pubsub.deliveries import Delivery, DeliveryFormat, as_message
 from cluster.engine.ironflow.pubsub.members import Member
 from cluster.engine.ironflow.pubsub.outbox import Outbox
 from cluster.engine.ironflow.pubsub.subscriptions import Options, Subscription
@@ -29,7 +29,7 @@ async def subscribe(call: Call, request: Message) -> AsyncIterator[Batch]:
 
 async def join(call: Call, request: Message) -> AsyncIterator[Batch]:
     member = await _member(call, request)
-    form = Form(as_message, member.id, call.gateway.namespace.decode(), has_metadata=True)
+    form = DeliveryFormat(as_message, member.id, call.gateway.namespace.decode(), has_metadata=True)
     async with aclosing(member.deliveries()) as deliveries:
         await anext(deliveries)
         async for found in deliveries:
@@ -72,7 +72,9 @@ async def _listen(call: Call, requests: AsyncIterator[Message], outbox: Outbox) 
     await asyncio.gather(*storing)
 
 
-async def _store(member: Member, ack: Ack, held: Held, result: Message, outbox: Outbox) -> None:
+async def _store(
+    member: Member, ack: Ack, held: UnackedEvent, result: Message, outbox: Outbox
+) -> None:
     try:
         await member.store(ack, held)
     except FloError as error:
@@ -82,7 +84,9 @@ async def _store(member: Member, ack: Ack, held: Held, result: Message, outbox: 
 
 
 async def _deliver(member: Member, outbox: Outbox) -> None:
-    form = Form(_as_event, member.id, member.call.gateway.namespace.decode(), has_metadata=True)
+    form = DeliveryFormat(
+        _as_event, member.id, member.call.gateway.namespace.decode(), has_metadata=True
+    )
     async with aclosing(member.deliveries()) as deliveries:
         await anext(deliveries)
         group = member.group
@@ -99,5 +103,5 @@ async def _beat(outbox: Outbox) -> None:
         await outbox.send({"heartbeat": {}})
 
 
-def _as_event(form: Form, delivery: Delivery) -> Message:
+def _as_event(form: DeliveryFormat, delivery: Delivery) -> Message:
     return {"event": as_message(form, delivery)}

@@ -12,14 +12,20 @@ from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import ApiError, Batch, Call, Message, invalid
 from cluster.engine.ironflow.pubsub import groups
-from cluster.engine.ironflow.pubsub.acks import Ack, Held, Holder
-from cluster.engine.ironflow.pubsub.deliveries import Delivery, Form, Page, Pages, Selection
+from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
+from cluster.engine.ironflow.pubsub.deliveries import (
+    Delivery,
+    DeliveryFormat,
+    Page,
+    Pages,
+    Selection,
+)
 from cluster.engine.ironflow.pubsub.members import Member, check_right
 from cluster.engine.ironflow.topic_counts import Subscriber, present
 from cluster.engine.ironflow.topic_log import SharedLog
 from cluster.engine.ironflow.values import dump
 from flo.functions._sourcing.log import Log, id_of
-from flo.functions._sourcing.subscribing import REPLAY_MAX, Announcer, start_of
+from flo.functions._sourcing.subscribing import REPLAY_MAX, RunTopicKeepalive, start_of
 from flo.functions._store.topics import PUBLISHED, TOPICS
 
 _IDLE_S = 60
@@ -45,7 +51,7 @@ class Subscription:
         call: Call,
         pattern: str,
         options: Options,
-        shape: Callable[[Form, Delivery], Message],
+        shape: Callable[[DeliveryFormat, Delivery], Message],
         *,
         is_socket: bool = False,
     ) -> None:
@@ -60,14 +66,16 @@ class Subscription:
         # The same after a reconnect, which changes only where it begins.
         same = dump([pattern, *options._replace(replay=0, start_after_sequence=None)])
         self.id = "sub_" + blake2b(same, digest_size=8).hexdigest()
-        self._form = Form(shape, self.id, call.gateway.namespace.decode(), options.include_metadata)
-        self.holder: Holder | None = None
+        self._form = DeliveryFormat(
+            shape, self.id, call.gateway.namespace.decode(), options.include_metadata
+        )
+        self.holder: AckingSubscriber | None = None
 
     def batches(self) -> AsyncGenerator[Batch, None]:
         """The first is empty, and says that the subscription has begun."""
         return self._of_group() if self._options.consumer_group else self._of_log()
 
-    def _hold(self, holder: Holder) -> None:
+    def _hold(self, holder: AckingSubscriber) -> None:
         self.holder = holder
         if not self._is_socket:  # AckEvent finds the holder by this id.
             self._form = self._form._replace(subscription_id=holder.id)
@@ -107,7 +115,7 @@ class Subscription:
     async def _of_log(self) -> AsyncGenerator[Batch, None]:
         call, selection, pages = self._call, self._selection, self._call.site.part(Pages)
         log = Log(call.gateway, selection.choice.stream)
-        announcer = Announcer(call.gateway, selection.choice)
+        announcer = RunTopicKeepalive(call.gateway, selection.choice)
         subscriber = await call.gateway.persist(partial(self._begin, log))
 
         async def read() -> Page:
@@ -161,7 +169,7 @@ def _check(options: Options) -> None:
         raise invalid("a consumer group tracks its own position: omit start_after_sequence")
 
 
-class _Window(Holder):
+class _Window(AckingSubscriber):
     """Manual acknowledgement without a group. It ends with its connection, so memory will do."""
 
     def __init__(self, call: Call, *, gets_notes: bool) -> None:
@@ -169,7 +177,7 @@ class _Window(Holder):
 
     def take(self, ack: Ack) -> None:
         if (held := super().take(ack)) and ack.kind == "nak":
-            self.held[ack.event_id] = Held(held.delivery, monotonic() + ack.delay_ms / 1000)
+            self.held[ack.event_id] = UnackedEvent(held.delivery, monotonic() + ack.delay_ms / 1000)
 
     async def deliveries(
         self,
@@ -209,6 +217,6 @@ class _Window(Holder):
         room = groups.INFLIGHT_DEFAULT - len(self.held)
         found += [unsent.popleft() for _ in range(min(room, len(unsent)))]
         self.held |= {
-            each.event_id: Held(each, now + groups.WAIT_MS_DEFAULT / 1000) for each in found
+            each.event_id: UnackedEvent(each, now + groups.WAIT_MS_DEFAULT / 1000) for each in found
         }
         return found

@@ -4,7 +4,7 @@ import asyncio
 from functools import partial
 
 from cluster.engine.filters import sifted
-from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, Rest, Route, Rpc
+from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, RestRoute, Route, Rpc
 from cluster.engine.ironflow.runs.functions import find
 from cluster.engine.ironflow.runs.inputs import INVOKED, event_id_of
 from cluster.engine.ironflow.runs.outcomes import start_of
@@ -117,5 +117,5 @@ ROUTES: tuple[Route, ...] = (
     Rpc("IronflowService/TriggerSync", trigger_sync),
     Rpc("IronflowService/InvokeFunction", invoke),
     Rpc("IronflowService/InvokeFunctionSync", invoke_sync),
-    Rest("POST", "/api/v1/events", rest_emit),
+    RestRoute("POST", "/api/v1/events", rest_emit),
 )

@@ -8,7 +8,7 @@ from contextlib import suppress
 from itertools import pairwise
 from weakref import WeakSet
 
-from cluster.engine.ironflow.calls import Message, Site
+from cluster.engine.ironflow.calls import ApiContext, Message
 from cluster.engine.ironflow.dialects import STANDARD, Dialect
 from cluster.engine.ironflow.runs.definitions import TAKE_LEASE_MS
 from cluster.engine.ironflow.runs.job_tokens import Job
@@ -16,7 +16,7 @@ from cluster.engine.ironflow.runs.jobs import job_of
 from flo.exceptions import FloError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.leases import touch
-from flo.wire.messages.run import Lease, RunTake, Served, Task
+from flo.wire.messages.run import Lease, RunTake, ServedFunction, Task
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.routing import partition_of_slot
 
@@ -36,7 +36,7 @@ class OpenFeeds:
     """A part of the site. A stopping engine closes them while its connections are still open, so
     that no job is sent in their last moment."""
 
-    def __init__(self, _site: Site) -> None:
+    def __init__(self, _site: ApiContext) -> None:
         self._feeds = WeakSet["Feed"]()
         self._are_closed = False
 
@@ -54,12 +54,12 @@ class OpenFeeds:
 class Feed:
     """Nothing is lost with it: the short lease of a task that it holds ends."""
 
-    def __init__(self, site: Site, gateway: Gateway, worker: bytes) -> None:
+    def __init__(self, site: ApiContext, gateway: Gateway, worker: bytes) -> None:
         self._site = site
         self._gateway = gateway
         self.worker = worker
         self._loop = asyncio.get_running_loop()
-        self._served: dict[int, list[Served]] = {}
+        self._served: dict[int, list[ServedFunction]] = {}
         self._labels: tuple[bytes, ...] = ()
         self._taking: set[int] = set()
         self._ready = deque[tuple[float, Task]]()
@@ -79,7 +79,7 @@ class Feed:
         self._served, self._labels, self.confirmed_at = {}, labels, self._loop.time()
         for name in functions:
             self._served.setdefault(self._partition(self._gateway.home(name)), []).append(
-                Served(name)
+                ServedFunction(name)
             )
         self._site.part(OpenFeeds).add(self)
 

@@ -9,7 +9,7 @@ from cluster.engine.ironflow.calls import (
     Call,
     Message,
     Reply,
-    Rest,
+    RestRoute,
     Route,
     Rpc,
     invalid,
@@ -259,5 +259,5 @@ ROUTES: tuple[Route, ...] = (
     Rpc("IronflowService/ListFunctions", list_functions),
     Rpc("IronflowService/UpdateFunctionStatus", update_status),
     Rpc("IronflowService/DeleteFunction", delete),
-    Rest("GET", "/api/v1/functions", rest_list),
+    RestRoute("GET", "/api/v1/functions", rest_list),
 )

@@ -24,7 +24,7 @@ class Job(NamedTuple):
     more, so a function with a short timeout has a short one."""
 
 
-class Ticket(NamedTuple):
+class JobToken(NamedTuple):
     run: bytes
     task: int
     lease_s: int
@@ -55,14 +55,14 @@ def job_named(job_id: object) -> Job | None:
     return Job(run, int(found[2]), int(found[3])) if found and run else None
 
 
-def ticket_of(job_id: str, token: str) -> Ticket:
+def ticket_of(job_id: str, token: str) -> JobToken:
     """Raises ApiError."""
     job, found = job_named(job_id), _TOKEN.fullmatch(token or job_id.partition("-")[2])
     if job is None:
         raise invalid(f"{job_id!r:.80} is not a valid job id: send the id from the poll response")
     if found is None:
         raise stale("the lease token does not match this job")
-    return Ticket(*job, int(found[1]), int(found[2]), found[3])
+    return JobToken(*job, int(found[1]), int(found[2]), found[3])
 
 
 def stale(

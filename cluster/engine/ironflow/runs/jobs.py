@@ -6,7 +6,7 @@ from cluster.engine.ironflow.calls import Message
 from cluster.engine.ironflow.dialects import STANDARD, Dialect
 from cluster.engine.ironflow.runs import definitions, steps
 from cluster.engine.ironflow.runs.inputs import event_of_run
-from cluster.engine.ironflow.runs.job_tokens import Memo, Ticket, memo_of
+from cluster.engine.ironflow.runs.job_tokens import JobToken, Memo, memo_of
 from flo.exceptions import ConflictError, FloError, NotFoundError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal
@@ -79,7 +79,7 @@ async def _job(
     retry, names = definition["retry"], definition.get("secrets")
     fate = "retry" if attempt < retry["max_attempts"] else retry["on_exhausted"]
     lease_s = max(_LEASE_S_MIN, -(-2 * definitions.timeout_ms_of(definition) // 1000))
-    ticket = Ticket(task.run, task.task, lease_s, attempt, task.step_count, fate)
+    ticket = JobToken(task.run, task.task, lease_s, attempt, task.step_count, fate)
     return {
         "job_id": ticket.job_id if dialect.sends_tokens else ticket.job_id_with_token,
         "run_id": run,

@@ -6,14 +6,14 @@ from cluster.engine.ironflow.calls import ApiError, Message, invalid
 from cluster.engine.ironflow.runs import definitions, steps
 from cluster.engine.ironflow.runs.functions import find
 from cluster.engine.ironflow.runs.inputs import INVOKED, comparison_in, input_of, path_into
-from cluster.engine.ironflow.runs.job_tokens import Memo, Ticket
+from cluster.engine.ironflow.runs.job_tokens import JobToken, Memo
 from cluster.engine.ironflow.values import dump, field, stored, time_ms
 from flo._util.durations import amount_of
 from flo.functions._store.event_records import MATCH_BYTES_MAX, event_name
 from flo.functions._store.gateway import Gateway, listening
 from flo.functions._store.values import within_limit
 from flo.wire.limits import TTL_MS_MAX
-from flo.wire.messages.engine_terms import Listen, encode_listen, match_value, value_at
+from flo.wire.messages.engine_terms import EventWait, encode_listen, match_value, value_at
 from flo.wire.messages.run import (
     FunctionInfo,
     NewStep,
@@ -31,7 +31,7 @@ _INVOKE_MS = 30_000
 _OPEN = StepStatus.OPEN.value
 
 
-class Ending(NamedTuple):
+class JobOutcome(NamedTuple):
     next: Next
     memo: Memo
     output: bytes = b""
@@ -40,11 +40,11 @@ class Ending(NamedTuple):
     posts: tuple[Post, ...] = ()
 
 
-async def ending_of(gateway: Gateway, ticket: Ticket, status: str, body: Message) -> Ending:
+async def ending_of(gateway: Gateway, ticket: JobToken, status: str, body: Message) -> JobOutcome:
     """Raises ApiError and ValidationError."""
     memo = Memo(attempt=ticket.attempt)
     if status == "completed":
-        return Ending(Next.COMPLETE, memo, within_limit("the output", dump(body.get("output"))))
+        return JobOutcome(Next.COMPLETE, memo, within_limit("the output", dump(body.get("output"))))
     if status == "failed":
         return await _failed(gateway, ticket, field(body, "error", Message()))
     given = field(body, "yield", Message())
@@ -52,7 +52,7 @@ async def ending_of(gateway: Gateway, ticket: Ticket, status: str, body: Message
     kind = field(given, "type", "")
     if kind in ("invoke_function", "invoke_function_async"):
         step, posts = await _invoke(gateway, step_id, given, waits=kind == "invoke_function")
-        return Ending(Next.WAIT, memo, steps=(step,), posts=posts)
+        return JobOutcome(Next.WAIT, memo, steps=(step,), posts=posts)
     if kind == "wait_for_event":
         step = await _wait(gateway, ticket, step_id, field(given, "event_filter", Message()))
     elif kind == "sleep":
@@ -60,15 +60,15 @@ async def ending_of(gateway: Gateway, ticket: Ticket, status: str, body: Message
         step = NewStep(step_id, steps.name_in(step_id), StepKind.SLEEP.value, _OPEN, ms=ms)
     else:
         raise invalid(f"unknown yield type {kind!r:.80} in the worker's report")
-    return Ending(Next.WAIT, memo, steps=(step,))
+    return JobOutcome(Next.WAIT, memo, steps=(step,))
 
 
-def failure(ticket: Ticket, message: str, code: str, *, retryable: bool = False) -> Ending:
+def failure(ticket: JobToken, message: str, code: str, *, retryable: bool = False) -> JobOutcome:
     memo = Memo(attempt=ticket.attempt, is_spent=True, code=code[:100], retryable=retryable)
-    return Ending(Next.FAIL, memo, steps.encoded(message))
+    return JobOutcome(Next.FAIL, memo, steps.encoded(message))
 
 
-async def _failed(gateway: Gateway, ticket: Ticket, error: Message) -> Ending:
+async def _failed(gateway: Gateway, ticket: JobToken, error: Message) -> JobOutcome:
     retryable = field(error, "retryable", default=False)
     message, code = field(error, "message", "the function has failed"), field(error, "code", "")
     ending = failure(ticket, message, code, retryable=retryable)
@@ -84,7 +84,7 @@ async def _failed(gateway: Gateway, ticket: Ticket, error: Message) -> Ending:
     retry = (await definitions.recent(gateway, run.summary.function))["retry"]
     asked = error.get("retry_after_ms")
     memo = ending.memo._replace(attempt=ticket.attempt + 1, is_spent=False)
-    return Ending(Next.AGAIN, memo, ending.output, pause_ms(retry, ticket.attempt, asked))
+    return JobOutcome(Next.AGAIN, memo, ending.output, pause_ms(retry, ticket.attempt, asked))
 
 
 def pause_ms(retry: Message, attempt: int, asked: object) -> int:
@@ -101,13 +101,13 @@ def _bounded(ms: float) -> int:
     return int(min(max(ms, 1), TTL_MS_MAX))
 
 
-async def _read(gateway: Gateway, ticket: Ticket, *, whole: bool) -> RunDetails:
+async def _read(gateway: Gateway, ticket: JobToken, *, whole: bool) -> RunDetails:
     body = RunGet(gateway.namespace, ticket.run, whole=whole)
     run: RunDetails = await gateway.ask(body, slot_of_id(ticket.run))
     return run
 
 
-async def _wait(gateway: Gateway, ticket: Ticket, step_id: bytes, wanted: Message) -> NewStep:
+async def _wait(gateway: Gateway, ticket: JobToken, step_id: bytes, wanted: Message) -> NewStep:
     name, match = event_name(field(wanted, "event", "")), field(wanted, "match", "")
     timeout = wanted.get("timeout") or _WAIT
     ms = timeout if type(timeout) is int else amount_of(timeout)
@@ -135,7 +135,7 @@ async def _wait(gateway: Gateway, ticket: Ticket, step_id: bytes, wanted: Messag
     elif given not in (None, ""):
         raise invalid("match_value needs match, the path of the event field to compare it with")
     await gateway.events.follow(slot_of_id(ticket.run))
-    listen = encode_listen(Listen(await gateway.events.end(), path, value))
+    listen = encode_listen(EventWait(await gateway.events.end(), path, value))
     return NewStep(step_id, name.encode(), StepKind.EVENT.value, _OPEN, listen, _bounded(ms))
 
 

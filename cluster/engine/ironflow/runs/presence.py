@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from cluster.engine.ironflow import dialects
-from cluster.engine.ironflow.calls import Call, Message, Site, invalid
+from cluster.engine.ironflow.calls import ApiContext, Call, Message, invalid
 from cluster.engine.ironflow.topic_log import SharedLog
 from cluster.engine.ironflow.values import dump, field, stored, time_text
 from flo._validation.checks import within
@@ -135,11 +135,11 @@ def _news(
     return announcement(gateway.namespace, f"system.worker.{name}.{change}", data, gateway.now_ms())
 
 
-class Silences:
+class WorkerTimeouts:
     """A polling worker takes no leave, nor does a streaming one whose engine dies. So an engine
     that has heard a worker watches that environment's list, until all in it are silent."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: ApiContext) -> None:
         self._site = site
         self._watched: set[bytes] = set()
 

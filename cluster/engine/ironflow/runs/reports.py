@@ -12,14 +12,14 @@ from functools import partial
 from cluster.engine.ironflow.calls import ApiError, Message, invalid
 from cluster.engine.ironflow.runs import steps
 from cluster.engine.ironflow.runs.job_tokens import (
+    JobToken,
     Memo,
-    Ticket,
     job_named,
     memo_of,
     stale,
     ticket_of,
 )
-from cluster.engine.ironflow.runs.outcomes import Ending, ending_of, failure
+from cluster.engine.ironflow.runs.outcomes import JobOutcome, ending_of, failure
 from cluster.engine.ironflow.values import field
 from flo.exceptions import (
     FloError,
@@ -60,7 +60,7 @@ async def report(gateway: Gateway, worker: bytes, job_id: str, body: Message) ->
 async def give_up(gateway: Gateway, worker: bytes, job_id: str, why: str) -> None:
     """Fails the run of a report that cannot be read. Raises ApiError."""
     if job := job_named(job_id):
-        ticket = Ticket(*job, attempt=1, base=0, fate="fail")
+        ticket = JobToken(*job, attempt=1, base=0, fate="fail")
         ending = failure(ticket, f"the worker's report was refused: {why}", "VALIDATION_ERROR")
         with _answers():
             await Writer(gateway, worker, ticket, -1).write([], ending)
@@ -93,7 +93,7 @@ async def _store(writer: "Writer", status: str, body: Message) -> None:
 
 
 class Writer:
-    def __init__(self, gateway: Gateway, worker: bytes, ticket: Ticket, offset: int) -> None:
+    def __init__(self, gateway: Gateway, worker: bytes, ticket: JobToken, offset: int) -> None:
         """Without an offset, which is -1, the steps follow those that are stored."""
         self.gateway = gateway
         self.ticket = ticket
@@ -101,7 +101,7 @@ class Writer:
         self._offset = min(offset, STEPS_MAX)
         self._sent = Memo()
 
-    async def go_on(self, new: list[NewStep], ending: Ending | None, *, is_alone: bool) -> None:
+    async def go_on(self, new: list[NewStep], ending: JobOutcome | None, *, is_alone: bool) -> None:
         """For a worker that sends nothing twice, so it waits for the end of an outage. A writer
         that has been alone since the take knows the numbers, and reads nothing back."""
         if not is_alone:
@@ -118,7 +118,7 @@ class Writer:
                 raise stale()
             new = new[len(piece) :]
 
-    async def write(self, new: list[NewStep], ending: Ending | None) -> None:
+    async def write(self, new: list[NewStep], ending: JobOutcome | None) -> None:
         memo, must_read = Memo(), not 0 <= self._offset <= self.ticket.base
         for _ in range(_ROUNDS_MAX):
             if must_read:
@@ -149,10 +149,10 @@ class Writer:
         memo = memo_of(run.memo)
         return memo if memo.task == self.ticket.task else Memo()
 
-    async def _send(self, after: Memo, piece: list[NewStep], ending: Ending | None) -> bool:
+    async def _send(self, after: Memo, piece: list[NewStep], ending: JobOutcome | None) -> bool:
         """Returns whether the task goes on."""
         ticket = self.ticket
-        ending = ending or Ending(Next.GO_ON, Memo(attempt=ticket.attempt))
+        ending = ending or JobOutcome(Next.GO_ON, Memo(attempt=ticket.attempt))
         body = RunReport(
             self.gateway.namespace,
             ticket.run,
@@ -170,7 +170,9 @@ class Writer:
         return bool(reported.state == RunState.HELD)
 
 
-def _piece(new: list[NewStep], ending: Ending | None) -> tuple[list[NewStep], Ending | None]:
+def _piece(
+    new: list[NewStep], ending: JobOutcome | None
+) -> tuple[list[NewStep], JobOutcome | None]:
     """The first steps that fit into a report, and the ending if it fits behind all of them."""
     room = _ROOM_BYTES
     for count, step in enumerate(new):

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import NamedTuple
 
-from cluster.engine.ironflow.calls import Call, Message, Reply, Rest, Route, Rpc, invalid
+from cluster.engine.ironflow.calls import Call, Message, Reply, RestRoute, Route, Rpc, invalid
 from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.runs import functions, runs, workers
 from cluster.engine.ironflow.runs.inputs import event_id_of
@@ -250,5 +250,5 @@ async def info(call: Call, _request: Message) -> Message:
 ROUTES: tuple[Route, ...] = (
     Rpc("IronflowService/ListRuns", list_runs),
     Rpc("IronflowService/Info", info),
-    Rest("GET", "/api/v1/runs", rest_list),
+    RestRoute("GET", "/api/v1/runs", rest_list),
 )

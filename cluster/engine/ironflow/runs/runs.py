@@ -12,7 +12,7 @@ from cluster.engine.ironflow.calls import (
     Call,
     Message,
     Reply,
-    Rest,
+    RestRoute,
     Route,
     Rpc,
     invalid,
@@ -177,11 +177,11 @@ async def get_steps(call: Call, request: Message) -> Message:
 
 async def give(
     gateway: Gateway, run: wire.RunSummary, order: Order, step: int | None = None, data: bytes = b""
-) -> wire.Ordered:
+) -> wire.RunOrderResult:
     """Raises ApiError."""
     body = wire.RunOrder(gateway.namespace, run.run, order.value, step, data)
     with _refusals():
-        ordered: wire.Ordered = await gateway.write(body, slot_of_id(run.run))
+        ordered: wire.RunOrderResult = await gateway.write(body, slot_of_id(run.run))
     return ordered
 
 
@@ -290,6 +290,6 @@ ROUTES: tuple[Route, ...] = (
     Rpc("IronflowService/ResumeRun", resume),
     Rpc("IronflowService/RetryRun", resume),
     Rpc("IronflowService/PatchStep", patch),
-    Rest("POST", "/api/v1/runs/resume", rest_resume),
-    Rest("POST", "/api/v1/steps/patch", rest_patch),
+    RestRoute("POST", "/api/v1/runs/resume", rest_resume),
+    RestRoute("POST", "/api/v1/steps/patch", rest_patch),
 )

@@ -4,13 +4,13 @@ import asyncio
 from collections import OrderedDict
 
 from cluster.engine.ironflow.calls import (
+    ApiContext,
     ApiError,
     Call,
     Message,
     Reply,
-    Rest,
+    RestRoute,
     Route,
-    Site,
     not_found,
 )
 from cluster.engine.ironflow.runs import presence, reports
@@ -37,7 +37,7 @@ _OK = Reply({"status": "ok"})
 class _Feeds:
     """The feeds of the workers that have called this engine last."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: ApiContext) -> None:
         self.by_worker = OrderedDict[tuple[bytes, bytes], Feed]()
 
 
@@ -64,7 +64,7 @@ async def register(call: Call) -> Reply:
     await presence.ask(call.gateway, who)
     _feed(call, is_new=True)
     call.site.spawn(presence.announce(call, who, "connected"))
-    call.site.part(presence.Silences).watch(call)
+    call.site.part(presence.WorkerTimeouts).watch(call)
     return Reply({"status": "registered"})
 
 
@@ -74,7 +74,7 @@ async def heartbeat(call: Call) -> Reply:
     within("the number of jobs", len(jobs), 0, JOBS_MAX)
     found = [job_named(each.get("job_id")) for each in jobs if isinstance(each, dict)]
     feed.beat()
-    call.site.part(presence.Silences).watch(call)
+    call.site.part(presence.WorkerTimeouts).watch(call)
     beat = wire.WorkerHeartbeat(call.gateway.namespace, _worker(call), len(jobs))
     # Side by side, so that a partition without a majority ends no lease in another one.
     known, renewed = await asyncio.gather(
@@ -154,10 +154,10 @@ async def list_workers(call: Call) -> Reply:
 
 _WORKER = "/api/v1/workers/{worker}"
 ROUTES: tuple[Route, ...] = (
-    Rest("GET", "/api/v1/workers", list_workers),
-    *[Rest(verb, _WORKER + "/register", register) for verb in ("POST", "PUT")],
-    *[Rest(verb, _WORKER + "/heartbeat", heartbeat) for verb in ("POST", "PUT")],
-    Rest("GET", _WORKER + "/jobs", poll),
-    Rest("PUT", _WORKER + "/jobs/{job}", report, REPORT_BYTES_MAX, _unread),
-    Rest("PUT", _WORKER + "/jobs/{job}/ack", acknowledge),
+    RestRoute("GET", "/api/v1/workers", list_workers),
+    *[RestRoute(verb, _WORKER + "/register", register) for verb in ("POST", "PUT")],
+    *[RestRoute(verb, _WORKER + "/heartbeat", heartbeat) for verb in ("POST", "PUT")],
+    RestRoute("GET", _WORKER + "/jobs", poll),
+    RestRoute("PUT", _WORKER + "/jobs/{job}", report, REPORT_BYTES_MAX, _unread),
+    RestRoute("PUT", _WORKER + "/jobs/{job}/ack", acknowledge),
 )

@@ -8,7 +8,7 @@ import asyncio
 import subprocess
 import sys
 
-from cluster.engine.ironflow.calls import ApiError, Site, invalid
+from cluster.engine.ironflow.calls import ApiContext, ApiError, invalid
 from cluster.engine.ironflow.values import load
 
 BYTES_MAX = 64 << 10
@@ -54,7 +54,7 @@ _WITH_NAMED_SCHEMAS = ("properties", "patternProperties", "dependentSchemas")
 class Checker:
     """A part of the site."""
 
-    def __init__(self, _site: Site) -> None:
+    def __init__(self, _site: ApiContext) -> None:
         self._places = asyncio.Semaphore(_AT_ONCE)
 
     async def check(self, text: str) -> None:

@@ -4,7 +4,7 @@ import asyncio
 import json
 from hashlib import sha256
 
-from cluster.engine.ironflow.calls import Call, Message, Reply, Rest, Route, Rpc, invalid
+from cluster.engine.ironflow.calls import Call, Message, Reply, RestRoute, Route, Rpc, invalid
 from cluster.engine.ironflow.http import json_codec as json_form
 from cluster.engine.ironflow.schema import METHODS
 from cluster.engine.ironflow.schemas import documents, registry, traffic
@@ -165,10 +165,10 @@ ROUTES: tuple[Route, ...] = (
     Rpc(_SERVICE + "DeleteSchema", _delete),
     Rpc(_SERVICE + "TestUpcast", _try_upcast),
     Rpc(_SERVICE + "CheckEnforcement", _check_enforcement),
-    Rest("POST", _SCHEMAS, _rest_register),
-    Rest("GET", _SCHEMAS, _rest_list),
-    Rest("GET", _SCHEMAS + "/{name}", _rest_get),
-    Rest("GET", _SCHEMAS + "/{name}/{version}", _rest_get),
-    Rest("DELETE", _SCHEMAS + "/{name}/{version}", _rest_delete),
-    Rest("POST", "/api/v1/events/upcast", _rest_upcast),
+    RestRoute("POST", _SCHEMAS, _rest_register),
+    RestRoute("GET", _SCHEMAS, _rest_list),
+    RestRoute("GET", _SCHEMAS + "/{name}", _rest_get),
+    RestRoute("GET", _SCHEMAS + "/{name}/{version}", _rest_get),
+    RestRoute("DELETE", _SCHEMAS + "/{name}/{version}", _rest_delete),
+    RestRoute("POST", "/api/v1/events/upcast", _rest_upcast),
 )

@@ -12,11 +12,11 @@ from time import monotonic
 from cluster.engine.ironflow.sql import store as files
 from cluster.engine.ironflow.sql.sandbox import code_of, is_damage
 from cluster.engine.ironflow.sql.statements import SqlError
-from cluster.engine.ironflow.sql.store import Mark, Store
+from cluster.engine.ironflow.sql.store import Store, StoreMetadata
 from cluster.engine.ironflow.sql.threads import Threads
 from flo.exceptions import FloError
 from flo.functions._sourcing.log import before
-from flo.functions._sourcing.projection_rows import SQL, Stored
+from flo.functions._sourcing.projection_rows import SQL, StoredProjection
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store.gateway import Gateway
 from flo.retry import RetryPolicy
@@ -31,7 +31,7 @@ _RETRIES = RetryPolicy(initial_backoff_ms=5_000, max_backoff_ms=600_000)
 _logger = logging.getLogger("flo.engine")
 
 
-def pause_of(stored: Stored) -> StreamId | None:
+def pause_of(stored: StoredProjection) -> StreamId | None:
     """Where a paused projection stands. By the time of the pause, a node that builds its store
     later comes to the same rows."""
     progress = stored.progress
@@ -42,7 +42,7 @@ class Follower:
     """Only `run` touches the file. Calls look at the attributes, and wait with `until`."""
 
     def __init__(self, gateway: Gateway, name: str, path: Path, threads: Threads) -> None:
-        self.stored: Stored | None = None
+        self.stored: StoredProjection | None = None
         """The projection that `store` and `error` are about."""
         self.store: Store | None = None
         self.error = ""
@@ -61,7 +61,7 @@ class Follower:
         self._is_asked = asyncio.Event()
         self._has_news = asyncio.Event()
 
-    async def until(self, stored: Stored, holds: Callable[[], bool]) -> None:
+    async def until(self, stored: StoredProjection, holds: Callable[[], bool]) -> None:
         """Waits until it knows `stored` or something later, and `holds`; or until it has ended."""
         while not self.has_ended:
             if self.stored is None or self.stored.version < stored.version:
@@ -113,7 +113,7 @@ class Follower:
         self._has_news = asyncio.Event()
 
     async def _step(
-        self, stored: Stored, records: Sequence[StreamRecord]
+        self, stored: StoredProjection, records: Sequence[StreamRecord]
     ) -> Sequence[StreamRecord]:
         """Returns the records that are still to be applied."""
         first = files.first_mark(self._projections.gateway.namespace, stored)
@@ -138,7 +138,7 @@ class Follower:
         self.error, self._failures = "", 0
         return records[count:]
 
-    async def _end_rebuild(self, stored: Stored) -> None:
+    async def _end_rebuild(self, stored: StoredProjection) -> None:
         """The first node that gets to the target does."""
         progress, store = stored.progress, self.store
         if progress.rebuild is None or not progress.is_rebuilding or store is None:
@@ -175,7 +175,7 @@ class Follower:
         if self.store is not None and self.store.box.is_interrupted:
             await self._close()
 
-    async def _open(self, stored: Stored) -> None:
+    async def _open(self, stored: StoredProjection) -> None:
         store = Store(self._path, self._projections.gateway.namespace, stored)
         run = partial(self._threads.run, box=store.box)
         is_spoilt, self._is_spoilt = self._is_spoilt, False
@@ -187,7 +187,7 @@ class Follower:
             raise
         self.store, self.error = store, ""
 
-    async def _is_of_log(self, mark: Mark) -> bool:
+    async def _is_of_log(self, mark: StoreMetadata) -> bool:
         """After a restore the log may lack what the store has applied."""
         if not mark.digest:
             return True
@@ -200,7 +200,7 @@ class Follower:
         if store is not None:
             await self._threads.run(store.box.close)
 
-    async def _next(self, stored: Stored) -> Sequence[StreamRecord]:
+    async def _next(self, stored: StoredProjection) -> Sequence[StreamRecord]:
         """The next records. None after a while, or when a call asks."""
         if self._is_asked.is_set():
             return ()
@@ -213,7 +213,7 @@ class Follower:
             reading.cancel()
             asked.cancel()
 
-    async def _read(self, stored: Stored) -> Sequence[StreamRecord]:
+    async def _read(self, stored: StoredProjection) -> Sequence[StreamRecord]:
         log, last = self._projections.log, pause_of(stored)
         if self.store is not None and monotonic() >= self._retry_at:
             position = self.store.mark.position

@@ -11,7 +11,7 @@ from cluster.engine.ironflow.calls import Message
 from cluster.engine.ironflow.sql.program import about, table_of
 from cluster.engine.ironflow.sql.sandbox import READ, Sandbox, is_damage
 from cluster.engine.ironflow.sql.statements import SqlError, Value, clause_of
-from cluster.engine.ironflow.sql.store import Mark, mark_in
+from cluster.engine.ironflow.sql.store import StoreMetadata, mark_in
 
 ROWS = 100
 ROWS_MAX = 10_000
@@ -41,7 +41,7 @@ def query_of(request: Message) -> Query:
         return Query(where, clause_of(request.get("order_by", "")), limit, offset)
 
 
-def answer(box: Sandbox, path: Path, least: Mark, query: Query) -> Message | None:
+def answer(box: Sandbox, path: Path, least: StoreMetadata, query: Query) -> Message | None:
     """None if the file is missing, damaged, or has not come as far as `least`. Raises SqlError."""
     with closing(box):
         try:

@@ -1,7 +1,7 @@
 """The file of one SQL projection at one node. Everything here blocks, and runs in a thread.
 
-Beside the user's tables it has `flo_mark`, whose one row is the `Mark` as JSON. Rows and mark
-change in one transaction. A file of another `FORM` is built again.
+Beside the user's tables it has `flo_mark`, whose one row is the `StoreMetadata` as JSON. Rows and
+mark change in one transaction. A file of another `FORM` is built again.
 """
 
 import errno
@@ -20,7 +20,7 @@ from cluster.engine.ironflow.sql.sandbox import CHANGE, Sandbox, code_of, is_dam
 from cluster.engine.ironflow.sql.statements import SqlError
 from flo.functions._sourcing.log import START
 from flo.functions._sourcing.projection_feed import Feed
-from flo.functions._sourcing.projection_rows import Stored
+from flo.functions._sourcing.projection_rows import StoredProjection
 from flo.wire.messages.stream import StreamId, StreamRecord
 
 FORM = 1
@@ -35,7 +35,7 @@ _TURN_S = 0.25
 """A transaction takes no further event after so long, so that other stores get their turn."""
 
 
-class Mark(NamedTuple):
+class StoreMetadata(NamedTuple):
     namespace: str
     name: str
     life: str
@@ -45,15 +45,15 @@ class Mark(NamedTuple):
     """Of the record at the position; empty at the start."""
     form: int = FORM
 
-    def is_like(self, other: "Mark") -> bool:
+    def is_like(self, other: "StoreMetadata") -> bool:
         """Whether both belong to the same rows, of which one may have come further."""
         return self._replace(position=other.position, digest=other.digest) == other
 
 
-def first_mark(namespace: bytes, stored: Stored) -> Mark:
+def first_mark(namespace: bytes, stored: StoredProjection) -> StoreMetadata:
     life, rebuild = stored.progress.life, stored.progress.rebuild
     start = rebuild.start if rebuild is not None and rebuild.id == life else START
-    return Mark(namespace.decode(), stored.definition.name, life, start, start)
+    return StoreMetadata(namespace.decode(), stored.definition.name, life, start, start)
 
 
 def digest_of(data: bytes) -> str:
@@ -64,16 +64,16 @@ def path_of(folder: Path, namespace: bytes, name: str) -> Path:
     return folder / (digest_of(b"%b\0%b" % (namespace, name.encode())) + SUFFIX)
 
 
-def mark_in(db: sqlite3.Connection) -> Mark | None:
+def mark_in(db: sqlite3.Connection) -> StoreMetadata | None:
     """Raises sqlite3.Error."""
     try:
-        mark = Mark(*json.loads(db.execute("SELECT mark FROM flo_mark").fetchone()[0]))
+        mark = StoreMetadata(*json.loads(db.execute("SELECT mark FROM flo_mark").fetchone()[0]))
         return mark._replace(start=StreamId(*mark.start), position=StreamId(*mark.position))
     except (ValueError, TypeError):
         return None
 
 
-def mark_at(path: Path) -> Mark | None:
+def mark_at(path: Path) -> StoreMetadata | None:
     with (
         suppress(sqlite3.Error),
         closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True)) as db,
@@ -91,7 +91,7 @@ def remove(path: Path) -> None:
 class Store:
     """Its methods raise SqlError, sqlite3.Error and OSError."""
 
-    def __init__(self, path: Path, namespace: bytes, stored: Stored) -> None:
+    def __init__(self, path: Path, namespace: bytes, stored: StoredProjection) -> None:
         self.path = path
         self.box = Sandbox()
         self.mark = first_mark(namespace, stored)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from cluster.engine.ironflow.calls import ApiError, Message, Site
+from cluster.engine.ironflow.calls import ApiContext, ApiError, Message
 from cluster.engine.ironflow.sql import queries
 from cluster.engine.ironflow.sql import store as files
 from cluster.engine.ironflow.sql.follower import Follower
@@ -16,7 +16,7 @@ from cluster.engine.ironflow.sql.sandbox import Sandbox
 from cluster.engine.ironflow.sql.statements import SqlError
 from cluster.engine.ironflow.sql.threads import Threads
 from flo.exceptions import FloError
-from flo.functions._sourcing.projection_rows import SQL, Definition, Stored
+from flo.functions._sourcing.projection_rows import SQL, Definition, StoredProjection
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.stream import StreamId
@@ -42,7 +42,7 @@ class _Entry:
 class Stores:
     """A part of the site."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: ApiContext) -> None:
         self._site = site
         self._entries: dict[Path, _Entry] = {}
         """The one that was needed last is the last."""
@@ -56,7 +56,7 @@ class Stores:
         box = Sandbox()
         await self._readers.run(partial(try_out, definition, box), box)
 
-    async def progress(self, gateway: Gateway, stored: Stored) -> tuple[StreamId, str]:
+    async def progress(self, gateway: Gateway, stored: StoredProjection) -> tuple[StreamId, str]:
         """How far this node's store of the projection's present life has come, and the error that
         stops it, if any. The store follows the log from then on."""
         first = files.first_mark(gateway.namespace, stored)
@@ -118,7 +118,7 @@ class Stores:
                 "unavailable", "other SQL statements have used up this node's SQL memory: try again"
             ) from None
 
-    async def _behind(self, projections: Projections, stored: Stored) -> ApiError:
+    async def _behind(self, projections: Projections, stored: StoredProjection) -> ApiError:
         position, _ = await self.progress(projections.gateway, stored)
         left, total = await projections.log.count(position), await projections.log.info()
         return ApiError(
@@ -128,7 +128,9 @@ class Stores:
         )
 
     @asynccontextmanager
-    async def _follower(self, gateway: Gateway, stored: Stored) -> AsyncGenerator[Follower]:
+    async def _follower(
+        self, gateway: Gateway, stored: StoredProjection
+    ) -> AsyncGenerator[Follower]:
         name = stored.definition.name
         path = files.path_of(self._folder, gateway.namespace, name)
         while not await self._has_room(path):  # noqa: ASYNC110
@@ -191,7 +193,7 @@ async def _end(entry: _Entry) -> None:
     await asyncio.wait([entry.task])
 
 
-async def _catch_up(follower: Follower, projections: Projections, stored: Stored) -> None:
+async def _catch_up(follower: Follower, projections: Projections, stored: StoredProjection) -> None:
     store = follower.store
     known = None if store is None else store.mark
     end = (await projections.log.info()).last

@@ -5,8 +5,8 @@ import asyncio
 from cluster.engine.ironflow.calls import ApiError, Message
 from cluster.engine.ironflow.runs import reports, steps
 from cluster.engine.ironflow.runs.feeds import Feed
-from cluster.engine.ironflow.runs.job_tokens import Job, Ticket
-from cluster.engine.ironflow.runs.outcomes import Ending, ending_of, failure
+from cluster.engine.ironflow.runs.job_tokens import Job, JobToken
+from cluster.engine.ironflow.runs.outcomes import JobOutcome, ending_of, failure
 from cluster.engine.ironflow.streaming import conversions as forms
 from cluster.engine.ironflow.values import dump
 from flo.exceptions import ValidationError
@@ -21,7 +21,7 @@ _STEP_BYTES = 256
 """What a step takes in memory beside its texts."""
 
 
-class Held:
+class LeasedJob:
     """A job is `is_whole` if the stream has had all its messages. Of another one some may have been
     lost with an earlier stream, and the SDKs send none twice."""
 
@@ -40,7 +40,7 @@ class Held:
         self._writer: reports.Writer | None = None
         self._names: dict[str, str] = {}
         self._steps = list[NewStep]()
-        self._ending: Ending | tuple[str, Message] | None = None
+        self._ending: JobOutcome | tuple[str, Message] | None = None
         self._is_final = False
 
     @property
@@ -49,7 +49,7 @@ class Held:
         are stored only with the end of their run."""
         return bool(self._steps or self._ending) and (self.is_whole or self._is_final)
 
-    def hear(self, kind: str, message: Message, ticket: Ticket) -> None:
+    def hear(self, kind: str, message: Message, ticket: JobToken) -> None:
         """A message that can never be stored fails the run, which would repeat it."""
         self.is_accepted = True
         if self.has_ended:
@@ -66,9 +66,9 @@ class Held:
         except (ApiError, ValidationError) as error:
             self.fail(str(error), "VALIDATION_ERROR")
 
-    def fail(self, message: str, code: str, ticket: Ticket | None = None) -> None:
+    def fail(self, message: str, code: str, ticket: JobToken | None = None) -> None:
         """Ends the run, whatever attempts it has left. A heartbeat gives a job without a ticket."""
-        ticket = ticket or Ticket(*self.job, attempt=1, base=0, fate="fail")
+        ticket = ticket or JobToken(*self.job, attempt=1, base=0, fate="fail")
         self._writer = self._writer or reports.Writer(self._gateway, self._worker, ticket, -1)
         self._ending = failure(self._writer.ticket, message, code)
         self.has_ended = self._is_final = True
@@ -92,7 +92,7 @@ class Held:
         self._steps.append(new)
         self.unstored_bytes += _STEP_BYTES + len(new.id) + len(new.name) + len(new.output)
 
-    def _end(self, kind: str, message: Message, ticket: Ticket) -> None:
+    def _end(self, kind: str, message: Message, ticket: JobToken) -> None:
         for each in forms.unsent_steps(message, self._dialect):
             self._add(each)
         report = forms.report_of(kind, message, self._gateway.now_ms())
@@ -102,9 +102,9 @@ class Held:
         self._is_final = kind != "step_yielded" and not goes_on
 
     async def _translated(
-        self, given: Ending | tuple[str, Message] | None, ticket: Ticket
-    ) -> Ending | None:
-        if given is None or isinstance(given, Ending):
+        self, given: JobOutcome | tuple[str, Message] | None, ticket: JobToken
+    ) -> JobOutcome | None:
+        if given is None or isinstance(given, JobOutcome):
             return given
         try:
             return await self._gateway.persist(lambda: ending_of(self._gateway, ticket, *given))

@@ -8,8 +8,8 @@ from contextlib import suppress
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid
 from cluster.engine.ironflow.runs.definitions import TAKE_LEASE_MS
 from cluster.engine.ironflow.runs.feeds import Feed
-from cluster.engine.ironflow.runs.job_tokens import Job, Ticket, job_named, ticket_of
-from cluster.engine.ironflow.streaming.job import Held
+from cluster.engine.ironflow.runs.job_tokens import Job, JobToken, job_named, ticket_of
+from cluster.engine.ironflow.streaming.job import LeasedJob
 from flo.exceptions import FloError
 
 TICK_S = 2.0
@@ -30,7 +30,7 @@ _DROPPED = (
 _logger = logging.getLogger("flo.engine")
 
 
-class Seats:
+class JobLeases:
     """`cancel` tells the worker to drop a job, and why. Call `tick` every `TICK_S`."""
 
     def __init__(
@@ -40,7 +40,7 @@ class Seats:
         self._feed = feed
         self._count = min(count, SEATS_MAX)
         self._cancel = cancel
-        self._held: dict[str, Held] = {}
+        self._held: dict[str, LeasedJob] = {}
         self._unstored_bytes = 0
         self._renewing: set[int] = set()
         self._changed = asyncio.Event()
@@ -97,7 +97,7 @@ class Seats:
         elif held.has_ended and not held.is_storing:
             self._lapse([job_id])
 
-    def fail(self, job_id: str, why: str, ticket: Ticket | None = None) -> None:
+    def fail(self, job_id: str, why: str, ticket: JobToken | None = None) -> None:
         """Fails the run of a job that this kind of worker cannot finish."""
         held = self._find(job_id, is_whole=True)
         held.fail(why, "UNSUPPORTED_BY_WORKER", ticket)
@@ -147,7 +147,7 @@ class Seats:
             self._renewing.add(partition)
             self._call.site.spawn(self._renew(partition, groups[partition]))
 
-    def _find(self, job_id: str, *, is_whole: bool) -> Held:
+    def _find(self, job_id: str, *, is_whole: bool) -> LeasedJob:
         if job_id not in self._held:
             if (job := job_named(job_id)) is None:
                 raise invalid(
@@ -155,7 +155,7 @@ class Seats:
                 )
             if len(self._held) >= 2 * SEATS_MAX:
                 raise invalid(f"a worker runs at most {SEATS_MAX} jobs at once")
-            self._held[job_id] = Held(self._call.gateway, self._feed, job, is_whole=is_whole)
+            self._held[job_id] = LeasedJob(self._call.gateway, self._feed, job, is_whole=is_whole)
             self.load += 1
         return self._held[job_id]
 
@@ -186,7 +186,7 @@ class Seats:
         finally:
             self._renewing.discard(partition)
 
-    async def _store(self, job_id: str, held: Held) -> None:
+    async def _store(self, job_id: str, held: LeasedJob) -> None:
         try:
             while held.has_news and self._held.get(job_id) is held:
                 size = await held.store()
@@ -203,7 +203,7 @@ class Seats:
                 self._lose(job_id, held)
             self._changed.set()
 
-    def _lose(self, job_id: str, held: Held) -> None:
+    def _lose(self, job_id: str, held: LeasedJob) -> None:
         if self._held.get(job_id) is held:
             if not held.has_ended:
                 self._cancel(

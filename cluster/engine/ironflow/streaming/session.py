@@ -44,7 +44,7 @@ class Session:
                 " projections: use createWorker"
             )
         self._feed = Feed(call.site, call.gateway, worker)
-        self._seats = seats.Seats(call, self._feed, self._who.max_concurrency, self._cancel)
+        self._seats = seats.JobLeases(call, self._feed, self._who.max_concurrency, self._cancel)
         self._outbox = asyncio.Queue[Message | asyncio.Task[None]]()
         """A task in it has ended, and the stream ends with it."""
         self._is_draining = False
@@ -172,7 +172,7 @@ class Session:
         gateway, who, is_told = self._call.gateway, self._who, False
         while True:
             await asyncio.sleep(seats.TICK_S)
-            self._call.site.part(presence.Silences).watch(self._call)
+            self._call.site.part(presence.WorkerTimeouts).watch(self._call)
             with suppress(FloError):
                 entry, load = await presence.entry_of(gateway, who.worker), self._seats.load
                 if entry is None:  # An earlier stream of this worker has ended late.

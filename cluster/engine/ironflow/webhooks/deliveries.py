@@ -14,7 +14,7 @@ from contextlib import suppress
 from secrets import token_hex
 from time import monotonic, time_ns
 
-from cluster.engine.ironflow.calls import Message, Site
+from cluster.engine.ironflow.calls import ApiContext, Message
 from cluster.engine.ironflow.values import dump
 from cluster.engine.ironflow.webhooks.posts import Post
 from cluster.engine.ironflow.webhooks.signatures import Scheme
@@ -49,7 +49,7 @@ _logger = logging.getLogger("flo.engine")
 class Recorder:
     """A part of the site."""
 
-    def __init__(self, _site: Site) -> None:
+    def __init__(self, _site: ApiContext) -> None:
         self._until = 0.0
         self._rejections: Counter[tuple[str, bool]] = Counter()
         self._limited: set[tuple[bytes, bytes]] = set()

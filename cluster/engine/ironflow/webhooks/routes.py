@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from cluster.engine.ironflow.calls import Call, Message, Rest, Route, Rpc, invalid
+from cluster.engine.ironflow.calls import Call, Message, RestRoute, Route, Rpc, invalid
 from cluster.engine.ironflow.webhooks import deliveries, edits, ingest, sources
 from cluster.engine.ironflow.webhooks.posts import Post
 from cluster.engine.ironflow.webhooks.signatures import Scheme
@@ -166,7 +166,7 @@ ROUTES: tuple[Route, ...] = (
     Rpc("WebhookService/TestWebhookVerifyConfig", _try_config),
     Rpc("WebhookService/DeleteWebhookSource", _delete),
     Rpc("WebhookService/ListWebhookDeliveries", _list_deliveries),
-    Rest(
+    RestRoute(
         "POST",
         "/api/v1/webhooks/{provider}",
         ingest.ingest,

@@ -17,15 +17,15 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
 from cluster.primitives.redis.lua.bytecode import NOT_COMPILED, adapt
 from cluster.primitives.redis.replies import OK, CommandError, TooMuchError, bulks
-from cluster.primitives.redis.stopwatch import Stopwatch
+from cluster.primitives.redis.scripts.stopwatch import Stopwatch
 from flo.wire.phrases import SCRIPT_TOO_LONG
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.primitives.redis.command import Words
-    from cluster.primitives.redis.dice import Dice
-    from cluster.primitives.redis.scripting import Call
+    from cluster.primitives.redis.scripts.host import Call
+    from cluster.primitives.redis.seeded_random import SeededRandom
 
 logger = logging.getLogger("flo.scripts")
 
@@ -67,7 +67,7 @@ _NO_WATCH: Final = Stopwatch(0.0)
 _threads: Final = threading.local()
 
 
-class Compiled(NamedTuple):
+class CompiledScript(NamedTuple):
     text_kb: int
     writes: bool | None
     """What the script declares of itself, if anything."""
@@ -103,11 +103,11 @@ class Sandbox:
         )
         self._memory_used: Callable[[], int] = self._lua.get_memory_used
         self._set_max_memory: Callable[[int], None] = self._lua.set_max_memory
-        self.compiled: dict[bytes, Compiled] = {}
+        self.compiled: dict[bytes, CompiledScript] = {}
         """By SHA. It is a cache for all namespaces, and says nothing about their stores."""
         self._cache_bytes = 0
         self._call: Call | None = None
-        self._dice: Callable[[], Dice] | None = None
+        self._dice: Callable[[], SeededRandom] | None = None
         self._failure: BaseException | None = None
         """What ends the script, and is raised after it."""
         self._memory_start = self._memory_end = 0
@@ -155,7 +155,7 @@ class Sandbox:
             problem = problem or self._flo[b"install"](sha, adapt(cast(bytes, bytecode)))
             if problem is not None:
                 raise CommandError(NOT_COMPILED + problem.decode("utf-8", "surrogateescape"))
-            self.compiled[sha] = Compiled(len(text) >> 10, writes)
+            self.compiled[sha] = CompiledScript(len(text) >> 10, writes)
             self._cache_bytes += len(cast(bytes, bytecode))
         finally:
             self._tidy(False)
@@ -168,7 +168,7 @@ class Sandbox:
         watch: Stopwatch,
         *,
         resp3: bool,
-        dice: Callable[[], Dice],
+        dice: Callable[[], SeededRandom],
     ) -> bytes:
         """Runs a compiled script with its keys and arguments; see `Script.run`."""
         keys, arguments = words

@@ -8,8 +8,8 @@ from cluster.primitives.group import rows as rows
 from cluster.primitives.redis.numbers import INT_MAX, to_int
 from cluster.primitives.redis.replies import SYNTAX, CommandError, array
 from cluster.primitives.redis.streams import entries
+from cluster.primitives.redis.streams.handle import quoted
 from cluster.primitives.redis.streams.ids import check_stored, find_id, id_reply, to_id, to_start
-from cluster.primitives.redis.streams.named import quoted
 from cluster.primitives.redis.streams.reads import PAGE_BYTES, PAGE_RECORDS
 from cluster.primitives.redis.streams.records import record_reply
 from cluster.primitives.stream.rows import FIRST_ID, Id, find_record, is_gone
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cluster.primitives.group.rows import Entry, Group
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.redis.streams.named import Named
+    from cluster.primitives.redis.streams.handle import StreamHandle
 
 _COUNT_DEFAULT: Final = 100
 _COUNT_MAX: Final = INT_MAX // 16
@@ -30,7 +30,7 @@ _NO_COUNT: Final = "ERR COUNT must be > 0"
 class _Claim:
     """What one command claims. Nothing changes before `finish`."""
 
-    def __init__(self, named: Named, group: Group, words: Words, min_idle_ms: int) -> None:
+    def __init__(self, named: StreamHandle, group: Group, words: Words, min_idle_ms: int) -> None:
         self.just_ids = False
         self.delivered_ms = named.db.now_ms
         self.retry_count = -1
@@ -167,7 +167,7 @@ def xautoclaim(db: Database, words: Words) -> bytes:
     return array([id_reply(following), array(claim.replies), gone])
 
 
-def _claim_from(claim: _Claim, named: Named, group: Group, start: Id, count: int) -> Id:
+def _claim_from(claim: _Claim, named: StreamHandle, group: Group, start: Id, count: int) -> Id:
     """Returns the id to go on with; 0-0 at the end."""
     looks = min(_LOOKED_PER_CLAIM * count, _LOOKED_MAX)
     for of, entry in entries.scan_pending(named, group, start):

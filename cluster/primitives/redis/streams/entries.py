@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.group import letters
+from cluster.primitives.group import dead_letters
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.members import Member, find_member, scan_members
 from cluster.primitives.group.rows import LEASED, NO_SLOT, Entry
 from cluster.primitives.redis.replies import CommandError
-from cluster.primitives.redis.streams.named import find_stream, quoted
+from cluster.primitives.redis.streams.handle import find_stream, quoted
 from cluster.primitives.stream.rows import Id, get_record, is_before, is_gone, next_id
 from cluster.state.timers import NEVER_MS
 from flo.wire.limits import GROUP_NAME_BYTES_MAX
@@ -24,13 +24,15 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from cluster.primitives.group.rows import Group
-    from cluster.primitives.group.work import GroupWork
+    from cluster.primitives.group.work import GroupUpdate
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.redis.streams.named import Named
+    from cluster.primitives.redis.streams.handle import StreamHandle
     from cluster.primitives.stream.rows import Row
 
 
-def need_group(db: Database, key: bytes, name: bytes, where: str = "") -> tuple[Named, Group]:
+def need_group(
+    db: Database, key: bytes, name: bytes, where: str = ""
+) -> tuple[StreamHandle, Group]:
     named = find_stream(db, key)
     group = None if named is None else named.group(name)
     if named is None or group is None:
@@ -66,13 +68,13 @@ def check_shared(group: Group) -> None:
         )
 
 
-def member_of(named: Named, group: Group, consumer: bytes) -> Member | None:
+def member_of(named: StreamHandle, group: Group, consumer: bytes) -> Member | None:
     if not is_name(consumer):
         return None
     return find_member(named.db.txn, named.prefix(group), consumer)
 
 
-def members(named: Named, group: Group) -> list[tuple[bytes, Member]]:
+def members(named: StreamHandle, group: Group) -> list[tuple[bytes, Member]]:
     found: list[tuple[bytes, Member]] = []
     for each in scan_members(named.db.txn, named.prefix(group)):
         named.db.spend(1, 0)
@@ -81,7 +83,7 @@ def members(named: Named, group: Group) -> list[tuple[bytes, Member]]:
 
 
 def scan_pending(
-    named: Named, group: Group, start: Id, consumer: bytes | None = None
+    named: StreamHandle, group: Group, start: Id, consumer: bytes | None = None
 ) -> Iterator[tuple[Id, Entry]]:
     """Entries have no index by consumer, so those of others count as work too."""
     left = group.pending
@@ -99,23 +101,23 @@ def scan_pending(
                 return
 
 
-def record_of(named: Named, of: Id) -> Row | None:
+def record_of(named: StreamHandle, of: Id) -> Row | None:
     """That of an entry; None if it was trimmed or deleted."""
     txn, stream = named.db.txn, named.stream
     return None if is_gone(txn, stream, of) else get_record(txn, stream.stream_id, of)
 
 
-def greet(work: GroupWork, consumer: bytes) -> None:
+def greet(work: GroupUpdate, consumer: bytes) -> None:
     work.set_joined(consumer, joined=True)
     work.saw(consumer)
 
 
-def assign(work: GroupWork, of: Id, consumer: bytes, count: int, delivered_ms: int) -> None:
+def assign(work: GroupUpdate, of: Id, consumer: bytes, count: int, delivered_ms: int) -> None:
     """Leases a record to a consumer, whoever has it, and sets its number of deliveries."""
     group = work.group
     old = work.find(of) if group.may_lead or not is_before(group.cursor, of) else None
     if old is None:
-        letters.forget_any(work.context, group, of)
+        dead_letters.forget_any(work.context, group, of)
     else:
         work.drop(of, old)
     count = min(count, IMPORT_DELIVERIES_MAX)
@@ -129,7 +131,7 @@ def assign(work: GroupWork, of: Id, consumer: bytes, count: int, delivered_ms: i
     work.restore(of, entry)
 
 
-def move_cursor(named: Named, group: Group, to: Id) -> None:
+def move_cursor(named: StreamHandle, group: Group, to: Id) -> None:
     """For a group that is open for changes."""
     group.may_lead = group.may_lead or to < group.cursor
     group.cursor_ordinal = named.ordinal_from(next_id(to))

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.commands import drop_group
-from cluster.primitives.group.kept import take_kept
+from cluster.primitives.group.retained_settings import take_kept
 from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.group.work import open_group
 from cluster.primitives.redis.numbers import to_int
@@ -25,6 +25,7 @@ from cluster.primitives.redis.replies import (
     shown,
 )
 from cluster.primitives.redis.streams import entries
+from cluster.primitives.redis.streams.handle import find_stream, make_stream
 from cluster.primitives.redis.streams.ids import (
     check_stored,
     id_reply,
@@ -34,7 +35,6 @@ from cluster.primitives.redis.streams.ids import (
     to_ids,
     to_start,
 )
-from cluster.primitives.redis.streams.named import find_stream, make_stream
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, stream_name, topic_of
 from cluster.state.store import Table
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from cluster.primitives.group.rows import Entry, Group
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.redis.streams.named import Named
+    from cluster.primitives.redis.streams.handle import StreamHandle
     from cluster.primitives.stream.rows import Id
 
 _NO_KEY: Final = (
@@ -74,14 +74,14 @@ def _makes_stream(words: Words, *, creates: bool) -> bool:
     return makes
 
 
-def _need_stream(db: Database, words: Words) -> Named:
+def _need_stream(db: Database, words: Words) -> StreamHandle:
     named = find_stream(db, words[2])
     if named is None:
         raise CommandError(_NO_KEY)
     return named
 
 
-def _need_shared(db: Database, words: Words) -> tuple[Named, Group]:
+def _need_shared(db: Database, words: Words) -> tuple[StreamHandle, Group]:
     named = _need_stream(db, words)
     group = named.group(words[3])
     if group is None:
@@ -213,7 +213,7 @@ def xpending(db: Database, words: Words) -> bytes:
     return array(found)
 
 
-def _summary(named: Named, group: Group) -> bytes:
+def _summary(named: StreamHandle, group: Group) -> bytes:
     db, prefix = named.db, named.prefix(group)
     if not group.pending:
         return array([ZERO, null(db.resp3), null(db.resp3), null_array(db.resp3)])

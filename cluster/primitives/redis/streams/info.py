@@ -9,8 +9,8 @@ from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import CommandError, array, bulk, integer, mapping, null
 from cluster.primitives.redis.streams import entries
 from cluster.primitives.redis.streams.groups import wrong_words
+from cluster.primitives.redis.streams.handle import find_stream
 from cluster.primitives.redis.streams.ids import id_reply
-from cluster.primitives.redis.streams.named import find_stream
 from cluster.primitives.redis.streams.records import in_range
 from cluster.primitives.stream.gaps import count_from
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, next_id
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
     from cluster.primitives.group.rows import Group
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.redis.streams.named import Named
+    from cluster.primitives.redis.streams.handle import StreamHandle
 
 _COUNT_DEFAULT: Final = 10
 _RECORD_BYTES: Final = 80
 """About what a record takes in the store beside its content."""
 
 
-def _need(db: Database, key: bytes) -> Named:
+def _need(db: Database, key: bytes) -> StreamHandle:
     named = find_stream(db, key)
     if named is None:
         raise CommandError("ERR no such key")
@@ -77,7 +77,7 @@ def stream_info(db: Database, words: Words) -> bytes:
     return _checked(db, mapping(fields, db.resp3))
 
 
-def _progress(named: Named, group: Group) -> dict[bytes, bytes]:
+def _progress(named: StreamHandle, group: Group) -> dict[bytes, bytes]:
     """Not from `cursor_ordinal`, which falls behind if the cursor was set beyond the last id."""
     lag = count_from(named.db.txn, named.stream, named.first_from(next_id(group.cursor)))
     return {
@@ -87,7 +87,7 @@ def _progress(named: Named, group: Group) -> dict[bytes, bytes]:
     }
 
 
-def _full_group(named: Named, name: bytes, group: Group, count: int) -> bytes:
+def _full_group(named: StreamHandle, name: bytes, group: Group, count: int) -> bytes:
     pending = [
         array(
             [id_reply(of), bulk(each.consumer), integer(each.delivered_ms), integer(each.counted)]
@@ -104,7 +104,9 @@ def _full_group(named: Named, name: bytes, group: Group, count: int) -> bytes:
     return mapping(fields, named.db.resp3)
 
 
-def _full_consumer(named: Named, group: Group, name: bytes, member: Member, count: int) -> bytes:
+def _full_consumer(
+    named: StreamHandle, group: Group, name: bytes, member: Member, count: int
+) -> bytes:
     pending = [
         array([id_reply(of), integer(each.delivered_ms), integer(each.counted)])
         for of, each in islice(entries.scan_pending(named, group, FIRST_ID, name), count or None)

@@ -10,7 +10,7 @@ from cluster.primitives.group.work import open_group
 from cluster.primitives.objects import name_id
 from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.streams import entries
-from cluster.primitives.redis.streams.named import find_stream, make_room
+from cluster.primitives.redis.streams.handle import find_stream, make_room
 from cluster.primitives.stream.commands import open_stream
 from cluster.primitives.stream.gaps import copy_gaps
 from cluster.primitives.stream.keys import put_key
@@ -27,7 +27,7 @@ from cluster.primitives.stream.trim import set_age_timer
 if TYPE_CHECKING:
     from cluster.primitives.group.members import Member
     from cluster.primitives.group.rows import Entry, Group
-    from cluster.primitives.group.work import GroupWork
+    from cluster.primitives.group.work import GroupUpdate
     from cluster.primitives.redis.database import Database
     from cluster.primitives.stream.rows import Id, Row
 
@@ -78,7 +78,7 @@ def copy_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) 
 
 def _copy_group(
     db: Database,
-    work: GroupWork,
+    work: GroupUpdate,
     source: Group,
     members: list[tuple[bytes, Member]],
     pending: list[tuple[Id, Entry]],

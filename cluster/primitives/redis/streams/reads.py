@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.kv.kept import STREAM
+from cluster.primitives.kv.retained_versions import STREAM
 from cluster.primitives.redis.command import Wait
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
@@ -17,8 +17,8 @@ from cluster.primitives.redis.replies import (
     null_array,
 )
 from cluster.primitives.redis.streams import entries
+from cluster.primitives.redis.streams.handle import find_stream
 from cluster.primitives.redis.streams.ids import id_reply, to_id
-from cluster.primitives.redis.streams.named import find_stream
 from cluster.primitives.redis.streams.records import record_reply
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, Id, newest_id, next_id, scan_records
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from cluster.primitives.group.rows import Group
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.redis.streams.named import Named
+    from cluster.primitives.redis.streams.handle import StreamHandle
     from cluster.primitives.stream.rows import Row
 
 PAGE_RECORDS: Final = 10_000
@@ -170,10 +170,10 @@ def _narrow(words: Words, kept: list[int]) -> Words:
     return (*options, *[read.keys[at] for at in kept], *[read.ids[at] for at in kept])
 
 
-def _starts(db: Database, read: _Read) -> list[tuple[Named | None, Id]]:
+def _starts(db: Database, read: _Read) -> list[tuple[StreamHandle | None, Id]]:
     """The streams, each with the id after which XREAD begins."""
     db.spend(len(read.keys), 0)
-    found: list[tuple[Named | None, Id]] = []
+    found: list[tuple[StreamHandle | None, Id]] = []
     for key, text in zip(read.keys, read.ids, strict=True):
         named = find_stream(db, key)
         if text == b">":
@@ -202,7 +202,7 @@ def xread(db: Database, words: Words) -> bytes:
     return page.reply()
 
 
-def _has_more(named: Named, after: Id) -> bool:
+def _has_more(named: StreamHandle, after: Id) -> bool:
     return after < named.stream.last and after < newest_id(named.db.txn, named.stream)
 
 
@@ -240,7 +240,7 @@ def xreadgroup(db: Database, words: Words) -> bytes:
     return page.reply()
 
 
-def _read_new(named: Named, group: Group, read: _Read, page: _Page) -> None:
+def _read_new(named: StreamHandle, group: Group, read: _Read, page: _Page) -> None:
     db = named.db
     taken: list[Row] = []
     for row in scan_records(db.txn, named.stream, next_id(group.cursor)):
@@ -260,7 +260,7 @@ def _read_new(named: Named, group: Group, read: _Read, page: _Page) -> None:
     work.finish()
 
 
-def _read_history(named: Named, group: Group, read: _Read, after: Id, page: _Page) -> None:
+def _read_history(named: StreamHandle, group: Group, read: _Read, after: Id, page: _Page) -> None:
     counts: list[tuple[Id, int]] = []
     for of, entry in entries.scan_pending(named, group, next_id(after), read.consumer):
         row = entries.record_of(named, of)

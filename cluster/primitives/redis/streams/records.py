@@ -20,6 +20,12 @@ from cluster.primitives.redis.replies import (
     null_array,
     wrong_arity,
 )
+from cluster.primitives.redis.streams.handle import (
+    check_not_engine,
+    find_stream,
+    is_engine,
+    make_stream,
+)
 from cluster.primitives.redis.streams.ids import (
     check_stored,
     id_reply,
@@ -27,12 +33,6 @@ from cluster.primitives.redis.streams.ids import (
     to_id,
     to_ids,
     to_start,
-)
-from cluster.primitives.redis.streams.named import (
-    check_not_engine,
-    find_stream,
-    is_engine,
-    make_stream,
 )
 from cluster.primitives.stream.commands import add_records
 from cluster.primitives.stream.gaps import add_gap, ordinal_at
@@ -55,7 +55,7 @@ from flo.wire.phrases import VALUE_LIMIT
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.redis.streams.named import Named
+    from cluster.primitives.redis.streams.handle import StreamHandle
     from cluster.primitives.stream.rows import Row
 
 _BLOCK: Final = 100
@@ -222,7 +222,7 @@ def xdel(db: Database, words: Words) -> bytes:
     return integer(count)
 
 
-def _delete(named: Named, ids: list[Id]) -> int:
+def _delete(named: StreamHandle, ids: list[Id]) -> int:
     """Those at the front go as in a trim, and the others leave gaps."""
     db, stream = named.db, named.stream
     end, highest = stream.removed, FIRST_ID
@@ -251,7 +251,7 @@ def _delete(named: Named, ids: list[Id]) -> int:
     return count
 
 
-def _delete_oldest(named: Named, ids: list[Id]) -> int:
+def _delete_oldest(named: StreamHandle, ids: list[Id]) -> int:
     """Below level 19, and in the engine's streams, XDEL works only as a trim."""
     ordinals: set[int] = set()
     for of in ids:
@@ -264,11 +264,11 @@ def _delete_oldest(named: Named, ids: list[Id]) -> int:
     return _cut(named, end)
 
 
-def _trim(named: Named, options: _Options) -> int:
+def _trim(named: StreamHandle, options: _Options) -> int:
     return _cut(named, _first_kept(named, options))
 
 
-def _cut(named: Named, end: int) -> int:
+def _cut(named: StreamHandle, end: int) -> int:
     """Removes the records before this ordinal."""
     db, stream = named.db, named.stream
     before, span = stream.count, end - stream.removed
@@ -292,7 +292,7 @@ def _cut(named: Named, end: int) -> int:
     return before - stream.count if has_gaps else span
 
 
-def _first_kept(named: Named, options: _Options) -> int:
+def _first_kept(named: StreamHandle, options: _Options) -> int:
     """Its ordinal."""
     txn, stream = named.db.txn, named.stream
     if options.min_id is None:
@@ -326,7 +326,9 @@ def xrange(db: Database, words: Words) -> bytes:
     return array(in_range(named, start, end, count, back=back)) if count else null_array(db.resp3)
 
 
-def in_range(named: Named, start: Id, end: Id, count: int, *, back: bool = False) -> list[bytes]:
+def in_range(
+    named: StreamHandle, start: Id, end: Id, count: int, *, back: bool = False
+) -> list[bytes]:
     """Replies of records; all of them unless `count` is positive."""
     db, stream = named.db, named.stream
     found: list[bytes] = []

@@ -1,0 +1,36 @@
+"""The finding about Redis commands that keep the other clients of a partition waiting."""
+
+from typing import Final
+
+from cluster.findings.cluster_view import AffectedObject, ClusterView
+from cluster.findings.rows import Problem
+
+HELD_UP: Final = "partition_held_up"
+HELD_UP_MINUTES: Final = 10
+SPLIT_WORK: Final = (
+    "split the command, transaction or script into smaller ones, or give its application a database"
+    " in another partition"
+)
+
+
+def sentence_of(each: AffectedObject) -> str:
+    return (
+        f"partition {each.partition}: {each.name} of Redis client {each.detail} in namespace"
+        f" {each.namespace} has held it up for over {each.amount} s"
+    )
+
+
+def held_up(known: ClusterView) -> list[Problem]:
+    return [
+        Problem(
+            sentence_of(each),
+            SPLIT_WORK,
+            (node.node,),
+            (each.partition,),
+            (("namespace", each.namespace), ("command", each.name), ("client", each.detail)),
+        )
+        for node in known.nodes
+        for each in node.vitals.affected
+        # A node of an earlier release passes the entry on without its partition.
+        if each.code == HELD_UP and each.partition >= 0
+    ]

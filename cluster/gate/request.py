@@ -1,0 +1,55 @@
+"""A client's request, independent of its protocol."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, NamedTuple
+
+from flo.wire.limits import V1_CURSOR_BYTES_MAX
+
+if TYPE_CHECKING:
+    from cluster.gate.callers import Caller
+    from flo.wire.messages.core import Body, CallContext
+
+
+class ProtocolLimits(NamedTuple):
+    """What the client's protocol can carry. Without a limit here, the node's own limits apply."""
+
+    answer_bytes_max: int = sys.maxsize
+    value_bytes_max: int = sys.maxsize
+    """Of a value that an operation makes longer, such as a change in a JSON document."""
+    cursor_bytes_max: int = V1_CURSOR_BYTES_MAX
+    """Maximum length of a cursor of a scan or listing."""
+    splits_answers: bool = False
+    """If the values of many keys are too long for one answer, the client asks for the rest."""
+    door: str = "flo"
+    """The protocol's name in metrics: flo, resp, http or websocket."""
+
+
+class KeyRotate(NamedTuple):
+    """Gives a key another digest in one commit, and keeps the rest. No protocol has this request:
+    the node makes it for a caller of Ironflow's API."""
+
+    name: bytes
+    digest: bytes
+
+
+class ClientRequest:
+    """One request."""
+
+    __slots__ = ("asker", "body", "caller", "context")
+
+    def __init__(
+        self,
+        body: Body,
+        context: CallContext | None,
+        asker: ProtocolLimits,
+        caller: Caller | None = None,
+    ) -> None:
+        self.body = body
+        """Checked by the codec that read it, or by `flo.wire.rules.checked`."""
+        self.context = context
+        """Sent by our own client only: session, deadline, whether a follower may answer."""
+        self.asker = asker
+        self.caller = caller
+        """Who was allowed to send it; None if the node has made it."""

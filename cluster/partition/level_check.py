@@ -1,0 +1,42 @@
+"""Refuses a command that the partition's level does not allow.
+
+Clients do not try again after that. So the leader first makes a read, which shows that it has not
+been replaced by one that raised the level.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cluster.partition.reads import Waiter
+from cluster.primitives.kv.queries import EXISTS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.primitives.view import Result
+    from cluster.raft.types import NodeId
+
+
+class LevelRefusal(Waiter):
+    """`refusal` tells why the command is refused by now, if it is."""
+
+    def __init__(self, refusal: Callable[[], Result | None], waiter: Waiter) -> None:
+        self._refusal = refusal
+        self._waiter = waiter
+
+    def confirm(self, read: Callable[[int, tuple[object, ...], Waiter], None]) -> None:
+        read(EXISTS, (b"", b""), self)
+
+    def on_result(self, result: Result) -> None:
+        refusal = self._refusal() if result[0] == 0 else result
+        if refusal is None:
+            self.on_not_leader(0)  # The caller tries again.
+        else:
+            self._waiter.on_result(refusal)
+
+    def on_not_leader(self, leader: NodeId) -> None:
+        self._waiter.on_not_leader(leader)
+
+    def on_unknown(self) -> None:
+        self.on_not_leader(0)

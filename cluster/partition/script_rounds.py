@@ -1,0 +1,197 @@
+"""Runs a leader's rounds of scripts; see `cluster/primitives/redis/scripts/rounds.py`.
+
+A round runs in slices, so heartbeats, reads and other partitions go on during a long script. It may
+rest within a scan: the replica must not store meanwhile.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from cluster.partition.reads import BUGS, DAMAGED_ROW, Waiter
+from cluster.partition.slices import TimeSlicer
+from cluster.partition.waiting_commands import Batch, sender_of
+from cluster.state.yield_points import NO_RESTS
+from flo.wire.status import Reason
+
+if TYPE_CHECKING:
+    from cluster.partition.replica import Replica
+    from cluster.partition.space_admission import SpaceAdmission
+    from cluster.partition.waiting_commands import WaitingCommands
+    from cluster.primitives.view import Result
+    from cluster.raft.group import RaftGroup
+    from cluster.state.commands import Command
+    from cluster.state.store import ReadTransaction
+    from cluster.util.clock import Clock
+    from cluster.util.memory_budget import MemoryBudget
+
+logger = logging.getLogger("flo.partition")
+
+_REQUESTS_MAX: Final = 512
+LONG_WAIT_S: Final = 1.0
+"""A client that closes after a longer wait behind long work has given its command up."""
+
+
+class ScriptRounds:
+    """The rounds of one partition. A round needs all of the log applied, and nothing else proposed
+    until its end."""
+
+    def __init__(
+        self,
+        commands: WaitingCommands,
+        group: RaftGroup,
+        replica: Replica,
+        clock: Clock,
+        memory: MemoryBudget,
+    ) -> None:
+        self._memory = memory
+        self._has_claim = False
+        self._wanted = 0
+        """After a round was dropped for lack of memory, what the next one claims first."""
+        self.commands = commands
+        self.group = group
+        self.space: SpaceAdmission | None = None
+        self.stamp_ms = 0
+        """The time of the latest round."""
+        self.has_lost_work = False
+        """Whether a round was dropped since the last one reached the log."""
+        self._replica = replica
+        self._slices = TimeSlicer(clock)
+        self._index = 0
+        """The entry after which it runs."""
+        self._effects: list[Command] = []
+        """Of the first requests that wait, which stay in `commands` until the round has ended."""
+        self._nbytes = 0
+        self._failure: Result = ()
+        """The result of the request after those, if it has met a bug or damage."""
+        self._clock = clock
+        self._began_at = 0.0
+        self._rests = NO_RESTS
+        self._requests_max = _REQUESTS_MAX
+
+    @property
+    def is_due(self) -> bool:
+        return len(self.commands.scripted) > 0
+
+    @property
+    def is_resting(self) -> bool:
+        return self._slices.is_resting
+
+    @property
+    def awaits_memory(self) -> bool:
+        return self._wanted > 0 and self.is_due
+
+    @property
+    def has_rested(self) -> bool:
+        """Whether the latest round took several turns, so that its time is too old for other
+        commands."""
+        return self._slices.has_rested
+
+    @property
+    def is_repeating(self) -> bool:
+        """Whether another entry would make scripts begin anew once more."""
+        return self.has_lost_work and (self.is_due or self.commands.staging is not None)
+
+    @property
+    def may_begin(self) -> bool:
+        return self.group.applied_index == self.group.last_index
+
+    def run(self, now_ms: int) -> Batch | None:
+        """Runs a slice. After the last one it returns the entry to propose, with `stamp_ms`."""
+        if self._index != self.group.last_index:
+            self.drop()  # A backup or a new level has added an entry.
+        slices = self._slices
+        if not slices.is_resting:
+            self._began_at = self._clock.monotonic()
+            self.commands.refuse_overdue_scripts(self._began_at)
+            if self.awaits_memory and not self._claim(self._wanted):
+                return None
+            self.stamp_ms, self._index = now_ms, self.group.last_index
+        with self._replica.view(whole=False) as (txn, _):
+            is_done = (
+                slices.resume() if slices.is_resting else slices.start(partial(self._run, txn))
+            )
+        if not is_done:
+            if not self._claim(max(self._wanted, self._rests.meter.nbytes)):
+                self.drop()
+                self._wanted = 2 * self._rests.meter.nbytes
+            return None
+        if self._wanted or self._has_claim:
+            self._release()
+        return self._batch()
+
+    def _claim(self, nbytes: int) -> bool:
+        self._has_claim = self._memory.claim_for_write(self, nbytes, self._clock.monotonic())
+        return self._has_claim
+
+    def _release(self) -> None:
+        self._wanted, self._has_claim = 0, False
+        self._memory.release(self)
+
+    def drop(self) -> None:
+        """Ends the round under way, if any, without a trace."""
+        if self._slices.is_resting:
+            self.has_lost_work = True
+            self._slices.drop()
+        if self._has_claim:
+            self._release()
+
+    def cause(self) -> tuple[Waiter, int]:
+        """The request at which the round rests, and the position of its running command."""
+        return sender_of(self.commands.scripted[len(self._effects)].waiter), self._rests.position
+
+    def withdraw(self, waiter: Waiter) -> Waiter | None:
+        """As `WaitingCommands.remove`, for a request with scripts. One that began without a long
+        wait runs to its end: it is the long work, and a retry would take as long."""
+        scripted, done = self.commands.scripted, len(self._effects)
+        place = next((at for at, e in enumerate(scripted) if sender_of(e.waiter) is waiter), -1)
+        if place < 0:
+            return None
+        if self.is_resting and place <= done:
+            if place == done and self._began_at - scripted[place].at <= LONG_WAIT_S:
+                return None
+            # The later ones have seen its changes. The finished ones get a round of their own, so
+            # that they cannot make the long one begin anew once more.
+            self._slices.drop()
+            self._release()
+            self._requests_max = (done if place == done else done - 1) or _REQUESTS_MAX
+        return self.commands.drop_scripted(place)
+
+    def _run(self, txn: ReadTransaction) -> None:
+        self._effects, self._nbytes = [], 0
+        self._failure, commands = (), self.commands
+        current = self._replica.begin_round(txn, self.stamp_ms, self._slices.rest)
+        self._rests = current.rests
+        most, self._requests_max = self._requests_max, _REQUESTS_MAX
+        for scripted in list(islice(commands.scripted, most)):
+            if self.space is not None:
+                current.growth_max, current.refusal = self.space.judge(scripted.command, 0)
+            try:
+                self._effects.append(current.run(scripted.command))
+            except BUGS:
+                logger.exception("a script failed")
+                self._failure = (Reason.INTERNAL,)
+                return
+            except Exception as error:
+                if not self._replica.tolerates(error):
+                    raise
+                self._failure = DAMAGED_ROW
+                return
+            self._nbytes = current.nbytes
+            has_room = commands.has_room_for(len(self._effects), current.nbytes)
+            if current.is_over or self.has_rested or not has_room:
+                return
+
+    def _batch(self) -> Batch:
+        commands, batch = self.commands, Batch([], [], 0)
+        for effects in self._effects:
+            commands.move_scripted(batch, effects)
+        self._effects, self._rests = [], NO_RESTS
+        if self._failure:
+            commands.drop_scripted().on_result(self._failure)
+        if not self.has_rested:
+            commands.fill(batch, self._nbytes)
+        return batch

@@ -1,0 +1,1 @@
+"""Hashes, and the rows that sets share with them."""

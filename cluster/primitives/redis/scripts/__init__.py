@@ -1,0 +1,1 @@
+"""Stores and runs scripts; the package `lua` has their runtime."""

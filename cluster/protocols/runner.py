@@ -1,0 +1,21 @@
+"""What doors use of the node behind them. `Router` implements it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from cluster.gate.admission import Admission
+    from cluster.gate.request import ClientRequest
+    from cluster.primitives.operation import DoneCallback
+    from cluster.services.relay import BlockingRequest
+
+
+class RequestRunner(Protocol):
+    @property
+    def admission(self) -> Admission: ...
+
+    def run(self, ask: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
+        """Runs a request, and calls `done` with its answer, possibly before it returns. Returns a
+        call that may block for long, so that it can be cancelled."""
+        ...

@@ -1,0 +1,50 @@
+"""Lets a node of a release before 0.12.0 repair its lost disk, during an upgrade.
+
+Such a replica has no id of its own. It does not vote, and its replies are not counted, until it has
+a target: the last index of a leader that was elected after its arrival, and that all other replicas
+have answered. DESIGN.md, "A lost disk", has the proof.
+"""
+
+from typing import TYPE_CHECKING
+
+from cluster.raft import messages
+from cluster.raft.types import NodeId
+
+if TYPE_CHECKING:
+    from cluster.raft.core import Core
+    from cluster.raft.outbox import Outbox
+    from cluster.raft.replication import Replication
+    from cluster.storage.group_log import GroupLog
+
+
+class LegacyReplicaRepair:
+    def __init__(
+        self, group_id: int, *, log: "GroupLog", outbox: "Outbox", replication: "Replication"
+    ) -> None:
+        self.election_wanted = False
+        """As leader: true if a replica needs a leader that was elected after its arrival."""
+        self._group_id = group_id
+        self._log = log
+        self._outbox = outbox
+        self._replication = replication
+        self._core: Core
+        self._arrivals: dict[NodeId, tuple[int, int]] = {}
+        """By node, the last known arrival and the term in which it was first seen."""
+
+    def attach(self, core: "Core") -> None:
+        self._core = core
+
+    def on_learn(self, sender: NodeId, fields: list[object]) -> None:
+        """Handles the request for a target."""
+        arrival = messages.decode_learn(fields)
+        core = self._core
+        known = self._arrivals.get(sender)
+        if known is None or known[0] != arrival:
+            known = self._arrivals[sender] = (arrival, core.term)
+        if not core.is_leader:
+            return
+        if core.term == known[1]:
+            self.election_wanted = True
+        elif self._replication.all_have_answered:
+            target = (messages.LEARN_TARGET, self._group_id, core.term, arrival)
+            self._outbox.send_early((sender, (*target, self._log.last_index)))

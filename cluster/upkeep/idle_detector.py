@@ -1,0 +1,33 @@
+"""Spares an idle node most of its looks at all replicas.
+
+Only turns change what replicas hold. Some seconds after the last one everything is stored and
+compacted, and one look a second finds what else may happen, such as damage that a read has met.
+"""
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from cluster.util.clock import Clock
+
+BEGINS_AFTER_S: Final = 5.0
+"""Longer than changes wait to be stored."""
+LOOK_EVERY_S: Final = 1.0
+
+
+class IdleDetector:
+    def __init__(self, clock: "Clock") -> None:
+        self._clock = clock
+        self._turns = -1
+        self._begins_at = 0.0
+        self._look_at = 0.0
+        self.spares_tick = False
+        """Whether the present tick may leave out its looks at all replicas."""
+
+    def tick(self, turns: int, *, has_work: bool) -> None:
+        """`turns`: how many have run so far. `has_work`: whether a job waits for the next tick."""
+        now = self._clock.monotonic()
+        if has_work or turns != self._turns:
+            self._turns, self._begins_at = turns, now + BEGINS_AFTER_S
+        self.spares_tick = self._begins_at <= now < self._look_at
+        if not self.spares_tick:
+            self._look_at = now + LOOK_EVERY_S

@@ -1,0 +1,156 @@
+"""The marks of a run's steps: which code, and which arguments, each was stored for.
+
+They are a part of the run's memo, which every release keeps and none shows. The form never changes:
+
+    the names of code with a newline after each, NUL, four bytes for each step by its number
+
+The first of the four is 0 for no mark, 1 for one without code, and else 2 + the index of a name.
+The other three are the digest. A first line of digits is no name, but `StepFingerprints.inserted`.
+`@strict` among the names says that the run is strict. A name that begins with `@progress ` has
+the run's progress; it is replaced in its place, so that the indexes of the others stay.
+
+A report replaces the whole memo, so a long run's rows move to its notes, in pages of 200 steps.
+A first line `@pages N` says that the memo's rows begin behind N pages. Such a note has the page's
+number, a space, and its rows in base85. Of two notes for one page the later counts.
+"""
+
+from base64 import b85decode, b85encode
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from flo.wire.messages.run import Note
+from flo.wire.messages.run_memos import MARKS_BYTES_MAX
+from flo.wire.run_terms import STEPS_MAX
+from flo.wire.tuples import build
+
+DIGEST_BYTES = 3
+_SIZE = 1 + DIGEST_BYTES
+_NAMES_MAX = 254
+_LINE_BYTES = 6
+_STRICT = b"@strict"
+_PROGRESS = b"@progress "
+_PAGES = b"@pages "
+PAGE_STEPS = 200
+"""The note of so many is never cut."""
+_PAGE_BYTES = PAGE_STEPS * _SIZE
+PAGE_NOTE = b"@marks"
+"""The kind of these notes."""
+
+
+class StepFingerprint(NamedTuple):
+    code: bytes = b""
+    """`module:qualified name`; empty if only the step's name counts."""
+    digest: bytes = bytes(DIGEST_BYTES)
+
+
+PLAIN = StepFingerprint()
+"""Of a step that has neither code nor arguments, such as a sleep."""
+
+
+class StepFingerprints:
+    __slots__ = ("_names", "_rows", "_stale", "inserted", "is_changed", "pages")
+
+    def __init__(self, data: bytes) -> None:
+        names, _, rows = data.partition(b"\0")
+        self._names = names.split(b"\n")[:-1]
+        self.pages = 0
+        """How many are in notes. Their steps have no marks until `restore`."""
+        if names.startswith(_PAGES):
+            self.pages = int(self._names.pop(0).removeprefix(_PAGES))
+            rows = bytes(self.pages * _PAGE_BYTES) + rows
+        self._stale: tuple[int, ...] = ()
+        """Pages that have changed since their note was written."""
+        has_number = self._names and self._names[0].isdigit()
+        self.inserted = int(self._names.pop(0)[:_LINE_BYTES]) if has_number else 0
+        """From this number on, code has added steps before it had asked for the last stored one."""
+        self._rows = bytearray(rows)
+        self.is_changed = False
+
+    @property
+    def is_strict(self) -> bool:
+        return _STRICT in self._names
+
+    def make_strict(self) -> None:
+        self._names.append(_STRICT)
+
+    @property
+    def progress(self) -> bytes:
+        found = (each for each in self._names if each.startswith(_PROGRESS))
+        return next(found, b"").removeprefix(_PROGRESS)
+
+    def set_progress(self, data: bytes) -> None:
+        """Does nothing if the names leave no room. `data` has neither a newline nor a NUL."""
+        old, line = self.progress, _PROGRESS + data
+        if data == old or self.size_for(STEPS_MAX) + len(line) >= MARKS_BYTES_MAX:
+            return
+        if old:
+            self._names[self._names.index(_PROGRESS + old)] = line
+        else:
+            self._names.append(line)
+        self.is_changed = True
+
+    def size_for(self, count: int) -> int:
+        """Their bytes with so many steps."""
+        return 1 + _LINE_BYTES + sum(map(len, self._names)) + len(self._names) + count * _SIZE
+
+    def get(self, number: int) -> StepFingerprint | None:
+        row = self._rows[number * _SIZE : (number + 1) * _SIZE]
+        if len(row) < _SIZE or not 0 < row[0] < len(self._names) + 2:
+            return None
+        return build(
+            StepFingerprint, (self._names[row[0] - 2] if row[0] > 1 else b"", bytes(row[1:]))
+        )
+
+    def put(self, number: int, mark: StepFingerprint | None) -> None:
+        rows, at = self._rows, number * _SIZE
+        if len(rows) < at:
+            rows += bytes(at - len(rows))
+        row = bytes(_SIZE) if mark is None else b"%c%b" % (self._index(mark.code), mark.digest)
+        rows[at : at + _SIZE] = row
+        self.is_changed = True
+        if self.pages and (page := number // PAGE_STEPS) < self.pages and page not in self._stale:
+            self._stale += (page,)
+
+    def restore(self, notes: Iterable[Note]) -> None:
+        for note in notes:
+            if note.kind == PAGE_NOTE:
+                page, _, text = note.detail.partition(b" ")
+                at = int(page) * _PAGE_BYTES
+                self._rows[at : at + _PAGE_BYTES] = b85decode(text)
+
+    def page_out(self, count: int) -> tuple[int, tuple[Note, ...]]:
+        """The number of full pages among so many steps, and the notes that they still need."""
+        pages = max(self.pages, min(count // PAGE_STEPS, len(self._rows) // _PAGE_BYTES))
+        return pages, tuple(map(self._note, (*self._stale, *range(self.pages, pages))))
+
+    def confirm(self, pages: int) -> None:
+        """The notes of `page_out` are stored."""
+        self.pages, self._stale = pages, ()
+
+    def _note(self, page: int) -> Note:
+        rows = self._rows[page * _PAGE_BYTES : (page + 1) * _PAGE_BYTES]
+        return Note(PAGE_NOTE, b"%d %b" % (page, b85encode(rows)))
+
+    def cut(self, count: int) -> None:
+        """Forgets those of steps that were not stored after all."""
+        del self._rows[count * _SIZE :]
+
+    def _index(self, code: bytes) -> int:
+        names = self._names
+        if code in names:
+            return names.index(code) + 2
+        is_full = (
+            len(names) >= _NAMES_MAX or self.size_for(STEPS_MAX) + len(code) >= MARKS_BYTES_MAX
+        )
+        if not code or is_full or b"\n" in code or 0 in code:
+            return 1
+        names.append(code)
+        return len(names) + 1
+
+    def encode(self, pages: int = 0) -> bytes:
+        """Without the rows of so many pages."""
+        lines = [b"%d" % self.inserted, *self._names] if self.inserted else self._names
+        if pages:
+            lines = [b"%b%d" % (_PAGES, pages), *lines]
+            return b"\n".join([*lines, b"\0"]) + self._rows[pages * _PAGE_BYTES :]
+        return b"\n".join([*lines, b"\0"]) + self._rows if lines or self._rows else b""
