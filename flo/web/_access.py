@@ -15,30 +15,39 @@ _NAME = Field(
     "name",
     Pattern(
         "[A-Za-z0-9][A-Za-z0-9._-]*",
-        f"up to {KEY_NAME_BYTES_MAX} letters, digits, dots, dashes and underscores, a letter or"
-        " digit first",
+        f"up to {KEY_NAME_BYTES_MAX} letters, digits, dots, dashes and underscores, starting with "
+        "a letter or digit",
         KEY_NAME_BYTES_MAX,
     ),
     "The name of the API key.",
     REQUIRED,
 )
-_REQUIRED = told(FLAG, "Whether requests need a key.")
+_REQUIRED = told(FLAG, "Whether requests require an API key.")
 _CHANGE = {
     "required": _REQUIRED,
-    "unconfirmed": told(array(INTEGER), "The nodes that have not said that it is in force there."),
+    "unconfirmed": told(
+        array(INTEGER), "The ids of the nodes that have not yet confirmed the change."
+    ),
 }
-_RIGHT = record(allow=words(*RIGHTS), namespace=told(nullable(TEXT), "Null for all."))
+_RIGHT = record(
+    allow=words(*RIGHTS),
+    namespace=told(nullable(TEXT), "The namespace of the permission; null for all namespaces."),
+)
 _KEY = record(
     name=TEXT,
     **_RIGHT["properties"],
     created_ms=INTEGER,
     created_by=TEXT,
-    expires_ms=told(nullable(INTEGER), "Null for never."),
-    used_ms=told(nullable(INTEGER), "The last use that a running node remembers."),
+    expires_ms=told(
+        nullable(INTEGER), "The expiry time in Unix milliseconds; null if the key never expires."
+    ),
+    used_ms=told(
+        nullable(INTEGER), "When the key was last used on any running node, in Unix milliseconds."
+    ),
 )
 _DEED = record(
     time_ms=INTEGER,
-    who=told(TEXT, "The name of a key, or words in parentheses."),
+    who=told(TEXT, "The caller's API key name, or a description in parentheses if it used no key."),
     node=INTEGER,
     **dict.fromkeys(("address", "door", "action", "namespace", "name", "detail"), TEXT),
 )
@@ -52,11 +61,15 @@ def _change(done: KeyChange | NewKey) -> Document:
 
 @routes.add(
     "GET /v1/access",
-    "Returns the request's own key and permissions, and whether keys are required.",
+    "Returns the caller's API key name and permissions, and whether API keys are required.",
     answer=record(
         required=_REQUIRED,
-        key=told(nullable(TEXT), "The name of the key; null without a known one."),
-        rights=told(nullable(array(_RIGHT)), "Null outside a node: its client's key decides."),
+        key=told(nullable(TEXT), "The API key's name; null if the request has no known key."),
+        rights=told(
+            nullable(array(_RIGHT)),
+            "The caller's permissions. Null if this API is not hosted by a node: the API key of "
+            "its own client then applies.",
+        ),
     ),
     is_global=True,
     right=ANY_KEY,
@@ -72,8 +85,8 @@ async def get_access(request: Request) -> Document:
 
 @routes.add(
     "PUT /v1/access",
-    "Requires a key of every client, or opens the cluster to all.",
-    body=Record(Field("required", Flag(), "Whether clients need a key.", REQUIRED)),
+    "Turns API key authentication on or off for the cluster.",
+    body=Record(Field("required", Flag(), "Whether clients must send an API key.", REQUIRED)),
     answer=record(None, **_CHANGE),
     is_global=True,
     right=ADMIN,
@@ -98,13 +111,31 @@ async def list_api_keys(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/keys",
-    "Creates an API key, which only this answer holds. From then on every client needs a key.",
+    "Creates an API key, shown only in this response. By default, all clients then need a key.",
     body=Record(
         _NAME,
-        Field("allow", Choice(*RIGHTS), "Each permission includes those before it.", REQUIRED),
-        Field("namespace", Name(NAMESPACE_BYTES_MAX), "The only one it reaches; without it, all."),
-        Field("expires", Duration(KEY_TTL_MS_MAX, least_ms=1), "It ends after this time."),
-        Field("keep_open", Flag(), "An open cluster keeps serving clients without a key.", False),
+        Field(
+            "allow",
+            Choice(*RIGHTS),
+            "The permission to grant. Each one includes those listed before it.",
+            REQUIRED,
+        ),
+        Field(
+            "namespace",
+            Name(NAMESPACE_BYTES_MAX),
+            "Restricts the key to this namespace. Default: all namespaces.",
+        ),
+        Field(
+            "expires",
+            Duration(KEY_TTL_MS_MAX, least_ms=1),
+            "The key expires after this duration. Default: never.",
+        ),
+        Field(
+            "keep_open",
+            Flag(),
+            "If the cluster does not require API keys yet, keeps them optional.",
+            False,
+        ),
     ),
     answer=record(name=TEXT, key=TEXT, **_CHANGE),
     is_global=True,
@@ -124,7 +155,7 @@ async def create_api_key(request: Request) -> Document:
 
 @routes.add(
     "DELETE /v1/keys/{name}",
-    "Revokes an API key, and ends its waiting requests.",
+    "Revokes an API key and aborts its blocking requests.",
     answer=record(name=TEXT, **_CHANGE),
     is_global=True,
     right=ADMIN,
@@ -136,7 +167,7 @@ async def remove_api_key(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/audit",
-    "Lists what admins have done, newest first.",
+    "Lists the audit log of admin actions, newest first.",
     query=PAGE,
     answer=page("records", _DEED),
     is_global=True,

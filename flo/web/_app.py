@@ -79,7 +79,7 @@ def create_app(
         ValueError: An origin or host is malformed, or a limit is below 1.
     """
     if min(body_bytes_max, requests_max, address_requests_max) < 1:
-        raise ValueError("body_bytes_max, requests_max and address_requests_max are at least 1")
+        raise ValueError("body_bytes_max, requests_max and address_requests_max must be at least 1")
     site = AppContext(client, node, _description, body_bytes_max)
     load = InFlightLimiter(requests_max, address_requests_max)
     return App(site, tuple(origins), hosts, load)
@@ -123,8 +123,8 @@ class App:
         except _GoneError:
             return
         except Exception:
-            _logger.exception("an HTTP request has failed")
-            detail = "an internal error: the server's log has the details"
+            _logger.exception("unexpected error while handling an HTTP request")
+            detail = "internal error: see the server's log for details"
             answer = ProblemError(500, "internal", detail, ran="unknown").answer()
         if isinstance(answer, Events):
             await _send_events(answer, common, scope["method"], receive, send)
@@ -235,12 +235,14 @@ class App:
             await send({"type": "websocket.close"})
             return
         if scope["type"] != "lifespan":
-            raise ValueError(f"the ASGI scope {scope['type']!r} is not served")
+            raise ValueError(f"unsupported ASGI scope type {scope['type']!r}")
         await receive()
         try:
             await self._site.open()
         except FloError as error:
-            _logger.warning("no connection to the cluster yet; requests try again: %s", error)
+            _logger.warning(
+                "cannot connect to the cluster yet; the next request will retry: %s", error
+            )
         await send({"type": "lifespan.startup.complete"})
         await receive()
         await self._site.close()
@@ -256,7 +258,9 @@ def _joined(pairs: Headers) -> dict[bytes, bytes]:
 
 
 def _too_large(most: int) -> ProblemError:
-    return ProblemError(413, "too_large", f"the body is too long: at most {most} bytes")
+    return ProblemError(
+        413, "too_large", f"the request body is too long: at most {most} bytes are allowed"
+    )
 
 
 def _read_url(request: Request, route: Route, names: list[bytes], query: bytes) -> None:
@@ -284,7 +288,7 @@ def _read_body(request: Request, route: Route, body: bytes) -> None:
     """For requests that may change something, so that nothing in them is silently ignored."""
     for key, name in _CONDITIONS:
         if key in request.headers and all(each.name != name for each in route.headers):
-            raise malformed(f"this route takes no {name}")
+            raise malformed(f"this route does not support the {name} header")
     if request.headers.get(b"content-encoding", b"identity").lower() != b"identity":
         raise ProblemError(415, "encoded", "the body must not be compressed")
     if isinstance(route.body, Record):
@@ -293,7 +297,7 @@ def _read_body(request: Request, route: Route, body: bytes) -> None:
         request.body = body
     elif body and _json.trimmed(body) != b"{}":
         parameters = ", ".join(route.parameters) or "none"
-        raise malformed(f"this route takes no body; its parameters are {parameters}")
+        raise malformed(f"this route takes no body; supported query parameters: {parameters}")
 
 
 def _without_route(
@@ -304,12 +308,14 @@ def _without_route(
         folder = quote(scope.get("root_path", "").rstrip("/").rpartition("/")[2])
         return Answer(307, [(b"location", f"./{folder}/".encode()), NO_STORE])
     if not methods:
-        detail = f"there is no route {shown(path)}: /openapi.json lists them"
+        detail = f"there is no route {shown(path)}: see /openapi.json for all routes"
         raise ProblemError(404, "no_route", detail)
     allowed = ", ".join([*methods, "OPTIONS"])
     allow = [(b"allow", allowed.encode())]
     if scope["method"] != "OPTIONS":
-        raise ProblemError(405, "no_method", f"this route takes {allowed}", headers=allow)
+        raise ProblemError(
+            405, "no_method", f"method not allowed: this route supports {allowed}", headers=allow
+        )
     if b"access-control-request-method" in headers:
         asked = headers.get(b"access-control-request-headers", b"").lower()
         allow += [

@@ -16,8 +16,8 @@ COUNTED_MAX = 100
 
 _ROW = record(
     function=TEXT,
-    blocked=told(INTEGER, f"At most {COUNTED_MAX}."),
-    more=told(FLAG, "It has more than that."),
+    blocked=told(INTEGER, f"The number of blocked runs, capped at {COUNTED_MAX}."),
+    more=told(FLAG, "Whether the function has more blocked runs than were counted."),
 )
 
 routes = Routes("Runs")
@@ -25,7 +25,7 @@ routes = Routes("Runs")
 
 @routes.add(
     "GET /v1/blocked-runs",
-    "Counts the blocked runs of each function that has some.",
+    "Counts blocked runs per function, omitting functions with none.",
     answer=record(functions=array(_ROW)),
 )
 async def count_blocked_runs(request: Request) -> Document:

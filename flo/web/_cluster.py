@@ -23,12 +23,12 @@ from flo.web._schemas import FLAG, INTEGER, NUMBER, TEXT, array, nullable, page,
 from flo.wire.limits import U64_MAX
 from flo.wire.messages.access import ADMIN
 
-routes = Routes("Cluster", Field("id", Integer(0, U64_MAX), "The connection.", REQUIRED))
+routes = Routes("Cluster", Field("id", Integer(0, U64_MAX), "The connection's id.", REQUIRED))
 
 _READY = record(status=words("ready", "not_ready"), issues=array(TEXT))
 _OBJECTS = array({"type": "object"})
 _STATUS = record(
-    hosted=told(FLAG, "Whether the application runs in the node that the document is from."),
+    hosted=told(FLAG, "Whether this HTTP API is hosted by the node that reported the status."),
     cluster_id=TEXT,
     node_id=INTEGER,
     version=TEXT,
@@ -56,12 +56,16 @@ _CLIENT = record(
     unanswered=INTEGER,
     waiting=INTEGER,
     unsent_bytes=INTEGER,
-    key=told(nullable(TEXT), "The name of its API key."),
+    key=told(nullable(TEXT), "The name of the connection's API key."),
 )
 
 
 @routes.add(
-    "GET /v1/cluster", "The status document.", answer=_STATUS, is_global=True, right=ANY_KEY
+    "GET /v1/cluster",
+    "Returns the cluster's status.",
+    answer=_STATUS,
+    is_global=True,
+    right=ANY_KEY,
 )
 async def get_cluster(request: Request) -> Document:
     return {**await request.client.cluster_status(), "hosted": request.site.node is not None}
@@ -69,7 +73,7 @@ async def get_cluster(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/cluster/hand-over",
-    "Gives this node's leaderships to others.",
+    "Transfers leadership of this node's partitions to other nodes.",
     answer=record(still_led=array(INTEGER)),
     is_global=True,
     right=ADMIN,
@@ -81,7 +85,7 @@ async def hand_over(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/namespaces",
-    "Lists the namespaces that the key may read.",
+    "Lists the namespaces that the API key may read.",
     query=PAGE,
     answer=page(
         "namespaces", record(namespace=TEXT, history_bytes=nullable(INTEGER), complete=FLAG)
@@ -101,7 +105,7 @@ async def list_namespaces(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/rates",
-    "Requests per second and their times in the last hour.",
+    "Returns request rates and latencies for the last hour.",
     answer=record(samples=array(_SAMPLE)),
     is_global=True,
     right=ANY_KEY,
@@ -112,7 +116,7 @@ async def get_rates(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/clients",
-    "Lists this node's connections.",
+    "Lists this node's client connections.",
     answer=record(clients=array(_CLIENT)),
     is_global=True,
     right=ADMIN,
@@ -123,7 +127,7 @@ async def list_clients(request: Request) -> Document:
 
 @routes.add(
     "DELETE /v1/clients/{id}",
-    "Ends a connection.",
+    "Closes a client connection.",
     answer=record(id=INTEGER),
     is_global=True,
     right=ADMIN,
@@ -137,7 +141,7 @@ async def end_client(request: Request) -> Document:
 
 @routes.add(
     "GET /health",
-    "200 while the process serves.",
+    "Liveness check: returns 200 while the server is running.",
     answer=record(status=words("ok"), version=TEXT, timestamp=told(INTEGER, "Unix milliseconds.")),
     is_local=True,
     right=NO_KEY,
@@ -148,7 +152,7 @@ async def get_health(_: Request) -> Document:
 
 @routes.add(
     "GET /ready",
-    "200 if the node can serve, else 503 with the reasons.",
+    "Readiness check: returns 200 if the node can serve requests, or 503 with the reasons.",
     answer=_READY,
     others={503: _READY},
     is_local=True,
@@ -172,16 +176,17 @@ async def _issues_of_cluster(site: AppContext) -> list[str]:
             await site.open()
         status: dict[str, Any] = await site.client.cluster_status()
     except FloError as error:
-        return [f"The cluster does not answer: {error}"]
+        return [f"The cluster is not responding: {error}"]
     rows = [*status["partitions"], *status.get("elsewhere", ())]
     return [f"Partition {row['partition']} has no leader." for row in rows if not row["leader"]]
 
 
 @routes.add(
     "GET /metrics",
-    "Metrics for Prometheus.",
+    "Returns Prometheus metrics.",
     answer=RawBody(
-        "OpenMetrics if Accept asks for it.", ("text/plain", "application/openmetrics-text")
+        "Prometheus text format, or OpenMetrics if the Accept header requests it.",
+        ("text/plain", "application/openmetrics-text"),
     ),
     is_local=True,
     right=ANY_KEY,
@@ -196,7 +201,7 @@ async def get_metrics(request: Request) -> Answer:
 
 @routes.add(
     "GET /openapi.json",
-    "Describes all routes.",
+    "Returns this OpenAPI document.",
     answer=RawBody("OpenAPI 3.1.", (JSON,)),
     is_local=True,
     right=ANY_KEY,

@@ -4,8 +4,12 @@ from typing import cast
 
 from flo.web._inputs import Field, Pattern
 
-_ONE_VERSION = Pattern(r'\*|"[1-9][0-9]{0,18}"', 'one version in quotes, as "7", or *', 21)
-IF_MATCH = Field("If-Match", _ONE_VERSION, 'Only at this version, as "7"; with * at any.')
+_ONE_VERSION = Pattern(r'\*|"[1-9][0-9]{0,18}"', 'one version in quotes, such as "7", or *', 21)
+IF_MATCH = Field(
+    "If-Match",
+    _ONE_VERSION,
+    'Requires the key to be at this version, such as "7"; * matches any version.',
+)
 
 
 def tag_of(version: int) -> bytes:

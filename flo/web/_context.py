@@ -50,6 +50,8 @@ class AppContext:
     def host(self) -> HostNode:
         if self.node is None:
             raise ProblemError(
-                501, "no_node", "this application runs outside a node: ask a node's client port"
+                501,
+                "no_node",
+                "this route is available only on a node: send the request to a node's client port",
             )
         return self.node

@@ -20,20 +20,22 @@ _TYPES = {
     ".txt": b"text/plain; charset=utf-8",
 }
 
-routes = Routes("Console", Field("key", Name(), "The file.", REQUIRED))
+routes = Routes("Console", Field("key", Name(), "The file's path.", REQUIRED))
 
 
-@routes.add("GET /", "The console.", is_local=True, right=NO_KEY)
+@routes.add("GET /", "Returns the web console.", is_local=True, right=NO_KEY)
 async def index(request: Request) -> Answer:
     return _answer(request, "index.html")
 
 
-@routes.add("GET /console/{key}", "A file of the console.", is_local=True, right=NO_KEY)
+@routes.add(
+    "GET /console/{key}", "Returns a static file of the web console.", is_local=True, right=NO_KEY
+)
 async def file(request: Request) -> Answer:
     return _answer(request, request.names[0])
 
 
-@routes.add("GET /docs", "The console's page of routes.", is_local=True, right=NO_KEY)
+@routes.add("GET /docs", "Opens the API reference in the web console.", is_local=True, right=NO_KEY)
 async def docs(_: Request) -> Answer:
     return Answer(307, [(b"location", b"./#/docs"), NO_STORE])
 

@@ -42,17 +42,17 @@ _PAGE_BYTES = 32 << 10
 _ROW_BYTES = 256
 
 _NAME = Name(GROUP_NAME_BYTES_MAX)
-_CONSUMER = Field("consumer", _NAME, "The consumer.", REQUIRED)
+_CONSUMER = Field("consumer", _NAME, "The consumer's name.", REQUIRED)
 _HOLDER = _CONSUMER._replace(default="")
-_IDS = Field("ids", ListOf(ID, GROUP_IDS_MAX), "The records.", REQUIRED)
-_COUNT = Field("count", Integer(1, READ_LIMIT_MAX), "At most so many.", 100)
+_IDS = Field("ids", ListOf(ID, GROUP_IDS_MAX), "The record ids.", REQUIRED)
+_COUNT = Field("count", Integer(1, READ_LIMIT_MAX), "The maximum number of items to return.", 100)
 _PENDING = record(
     id=TEXT,
     consumer=TEXT,
     delivery_count=INTEGER,
-    leased=told(FLAG, "False if it was returned, or its time is over."),
-    delivered_ms=told(INTEGER, "When it was delivered last."),
-    due_ms=told(nullable(INTEGER), "When it is delivered again."),
+    leased=told(FLAG, "False if the record was nacked or its acknowledgement timeout has expired."),
+    delivered_ms=told(INTEGER, "When the record was last delivered, in Unix milliseconds."),
+    due_ms=told(nullable(INTEGER), "When the record is due for redelivery, in Unix milliseconds."),
 )
 _GROUP = record(
     stream=TEXT,
@@ -66,10 +66,11 @@ _GROUP = record(
     max_deliver=INTEGER,
     consumers=array(record(consumer=TEXT, pending=INTEGER, active=FLAG)),
     more_consumers=FLAG,
-    pending_records=told(array(_PENDING), f"The first {_PENDING_SHOWN}."),
+    pending_records=told(array(_PENDING), f"The first {_PENDING_SHOWN} unacknowledged records."),
 )
 _PAGE = record(
-    records=array(RECORD), next=told(nullable(TEXT), "The from of the next page; null at the end.")
+    records=array(RECORD),
+    next=told(nullable(TEXT), "Pass this as `from` to get the next page; null on the last page."),
 )
 _AT = "/v1/streams/{stream}/groups/{group}"
 
@@ -109,7 +110,9 @@ async def _pending(
     return found, last
 
 
-@routes.add(f"GET {_AT}", "Returns lag, members, and what is pending with whom.", answer=_GROUP)
+@routes.add(
+    f"GET {_AT}", "Returns a consumer group's lag, consumers and pending records.", answer=_GROUP
+)
 async def get_group(request: Request) -> Document:
     stream, group = request.names
     streams = request.client.stream
@@ -136,15 +139,19 @@ async def get_group(request: Request) -> Document:
     }
 
 
-@routes.add(f"DELETE {_AT}", "Deletes a group; the records stay.", answer=record(existed=FLAG))
+@routes.add(
+    f"DELETE {_AT}",
+    "Deletes a consumer group, but not the stream's records.",
+    answer=record(existed=FLAG),
+)
 async def delete_group(request: Request) -> Document:
     return {"existed": await request.client.stream.group_delete(*request.names)}
 
 
 @routes.add(
     f"GET {_AT}/pending",
-    "Lists records that are delivered and not acknowledged.",
-    query=(LIMIT, Field("cursor", ID, "The cursor of the page before.", FIRST_ID)),
+    "Lists records that were delivered but not yet acknowledged.",
+    query=(LIMIT, Field("cursor", ID, "The cursor returned with the previous page.", FIRST_ID)),
     answer=page("pending", _PENDING),
 )
 async def list_pending(request: Request) -> Document:
@@ -154,7 +161,7 @@ async def list_pending(request: Request) -> Document:
 
 @routes.add(
     f"POST {_AT}/read",
-    "Takes records for a consumer; creates the group if needed.",
+    "Delivers records to a consumer; creates the group if needed.",
     query=(_CONSUMER, _COUNT, WAIT),
     answer=record(records=array(RECORD)),
 )
@@ -173,7 +180,12 @@ async def ack_records(request: Request) -> Document:
     return {"asked": len(args["ids"])}
 
 
-@routes.add(f"POST {_AT}/nack", "Returns records.", body=Record(_IDS, _HOLDER, PAUSE), answer=ASKED)
+@routes.add(
+    f"POST {_AT}/nack",
+    "Releases pending records for redelivery.",
+    body=Record(_IDS, _HOLDER, PAUSE),
+    answer=ASKED,
+)
 async def nack_records(request: Request) -> Document:
     (stream, group), args = request.names, request.args
     options = StreamGroupNackOptions(None, args["consumer"], args["delay"])
@@ -183,11 +195,15 @@ async def nack_records(request: Request) -> Document:
 
 @routes.add(
     f"POST {_AT}/touch",
-    "Extends the time to acknowledge records.",
+    "Extends the acknowledgement deadline of pending records.",
     body=Record(
         _IDS,
         _HOLDER,
-        Field("extend", Duration(LEASE_MS_MAX), "From now; without it, the group's setting."),
+        Field(
+            "extend",
+            Duration(LEASE_MS_MAX),
+            "The new acknowledgement timeout, from now. Default: the group's setting.",
+        ),
     ),
     answer=ASKED,
 )
@@ -200,11 +216,20 @@ async def touch_records(request: Request) -> Document:
 
 @routes.add(
     f"POST {_AT}/claim",
-    "Moves pending records to a consumer: those with these ids, or those that are idle.",
+    "Reassigns pending records to a consumer, selected by id or by idle time.",
     body=Record(
         _CONSUMER,
-        Field("ids", ListOf(ID, _CLAIMED_IDS_MAX), "The records, in place of from and count."),
-        Field("idle", Duration(LEASE_MS_MAX, least_ms=1), "Only if delivered so long ago.", 1),
+        Field(
+            "ids",
+            ListOf(ID, _CLAIMED_IDS_MAX),
+            "The ids of the records to claim. Cannot be combined with `from` or `count`.",
+        ),
+        Field(
+            "idle",
+            Duration(LEASE_MS_MAX, least_ms=1),
+            "Claims only records last delivered at least this long ago.",
+            1,
+        ),
         FROM,
         _COUNT._replace(default=None),
     ),
@@ -218,7 +243,7 @@ async def claim(request: Request) -> Document:
             await streams.group_claim(*who, args["from"] or FIRST_ID, args["count"] or 100)
         )
     if args["from"] is not None or args["count"] is not None:
-        raise malformed("give either ids, or from and count")
+        raise malformed("ids cannot be combined with from or count")
     return {"records": await _claim_ids(request), "next": None}
 
 
@@ -246,7 +271,9 @@ def _before(of: StreamID) -> StreamID:
     return StreamID(of.timestamp_ms - 1, U64_MAX)
 
 
-@routes.add(f"GET {_AT}/dead", "Shows dead letters.", query=(FROM, LIMIT), answer=_PAGE)
+@routes.add(
+    f"GET {_AT}/dead", "Lists a consumer group's dead letters.", query=(FROM, LIMIT), answer=_PAGE
+)
 async def list_dead_records(request: Request) -> Document:
     (stream, group), args = request.names, request.args
     start = args["from"] or FIRST_ID
@@ -255,7 +282,7 @@ async def list_dead_records(request: Request) -> Document:
 
 @routes.add(
     f"POST {_AT}/requeue",
-    "Delivers dead letters again.",
+    "Requeues dead letters for delivery to the group.",
     body=Record(_IDS._replace(default=None), ALL, PAUSE, one_of=("ids", "all")),
     answer=ASKED,
 )
@@ -265,6 +292,8 @@ async def requeue_records(request: Request) -> Document:
     return {"asked": asked}
 
 
-@routes.add(f"DELETE {_AT}/dead", "Forgets all dead letters.", answer=REMOVED, right=ADMIN)
+@routes.add(
+    f"DELETE {_AT}/dead", "Clears a consumer group's dead letters.", answer=REMOVED, right=ADMIN
+)
 async def purge_dead_records(request: Request) -> Document:
     return {"removed": await request.client.stream.group_dlq_purge(*request.names)}

@@ -31,8 +31,8 @@ class OriginGuard:
             if not self._is_own(host):
                 # Else a foreign name could be made to point here, and be its own origin.
                 return (
-                    f"this server is not known as {_shown(host)}: use its IP address or localhost,"
-                    " or add the name to [http] hosts"
+                    f"the host name {_shown(host)} is not allowed: use the server's IP address or "
+                    "localhost, or add the name to [http] hosts"
                 )
             if len(self._accepted) < _HOSTS_KEPT:
                 self._accepted.add(host)

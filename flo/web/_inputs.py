@@ -32,7 +32,7 @@ class Kind:
         raise NotImplementedError
 
     def wrong(self, name: str, given: object) -> ProblemError:
-        return malformed(f"{name} of {shown(given)}: give {self.wanted}")
+        return malformed(f"invalid value {shown(given)} for {name}: expected {self.wanted}")
 
 
 class Field(NamedTuple):
@@ -64,7 +64,9 @@ class Integer(Kind):
         if type(given) is not int:
             raise self.wrong(name, given)
         if not self._least <= given <= self._most:
-            raise out_of_range(f"{name} of {shown(given)}: {self._least} to {self._most}")
+            raise out_of_range(
+                f"{name} of {shown(given)} is out of range: expected {self._least} to {self._most}"
+            )
         return given
 
 
@@ -85,7 +87,7 @@ class Flag(Kind):
 class TrueFlag(Kind):
     def __init__(self) -> None:
         self.schema = {"type": "boolean", "const": True}
-        self.wanted = "true, or leave it out"
+        self.wanted = "true (or omit the field)"
 
     def of_json(self, name: str, given: object) -> object:
         if given is not True:
@@ -120,7 +122,9 @@ class Name(Kind):
 
     def of_text(self, name: str, text: bytes) -> object:
         if not self._least <= len(text) <= self._most:
-            raise out_of_range(f"{name} of {len(text)} bytes: {self._least} to {self._most}")
+            raise out_of_range(
+                f"{name} is {len(text)} bytes long: expected {self._least} to {self._most}"
+            )
         if 0 in text:
             raise malformed(f"{name} contains a NUL byte")
         return text.decode("utf-8", "surrogateescape")
@@ -152,22 +156,24 @@ class Duration(Pattern):
 
     def __init__(self, most_ms: int, *, least_ms: int = 0) -> None:
         part = r"[0-9]{1,18}(?:\.[0-9]{1,9})?(?:ms|min|[smhd])"
-        super().__init__(f"0|(?:{part})+", "a time with its unit, as 500ms, 30s or 1h30m", 64)
+        super().__init__(
+            f"0|(?:{part})+", "a duration with its unit, such as 500ms, 30s or 1h30m", 64
+        )
         self._least_ms, self._most_ms = least_ms, most_ms
         unit = next(each for each in ("d", "h", "m", "s", "ms") if most_ms >= UNITS_MS[each])
         self._range = f"{least_ms}ms to {most_ms // UNITS_MS[unit]}{unit}"
-        self.schema |= {"description": f"A time, {self._range}.", "examples": ["1s"]}
+        self.schema |= {"description": f"A duration from {self._range}.", "examples": ["1s"]}
 
     def convert(self, name: str, text: str) -> object:
         ms = rounded(sum_of(text, 1) or 0)
         if not self._least_ms <= ms <= self._most_ms:
-            raise out_of_range(f"{name} of {text}: {self._range}")
+            raise out_of_range(f"{name} of {text} is out of range: expected {self._range}")
         return ms
 
 
 class Cursor(Pattern):
     def __init__(self) -> None:
-        super().__init__("(?:[0-9a-f]{2})*", "the cursor of the page before", 8400)
+        super().__init__("(?:[0-9a-f]{2})*", "the cursor returned with the previous page", 8400)
 
     def convert(self, name: str, text: str) -> object:
         return bytes.fromhex(text)
@@ -175,7 +181,7 @@ class Cursor(Pattern):
 
 class RecordId(Pattern):
     def __init__(self) -> None:
-        super().__init__("[0-9]{1,19}(?:-[0-9]{1,20})?", "an id, as 1700000000000-0", 40)
+        super().__init__("[0-9]{1,19}(?:-[0-9]{1,20})?", "a record id, such as 1700000000000-0", 40)
 
     def convert(self, name: str, text: str) -> object:
         found = StreamID.parse(text)
@@ -225,7 +231,9 @@ class ListOf(Kind):
         if not isinstance(given, list):
             raise self.wrong(name, given)
         if not self._least <= len(given) <= self._most:
-            raise out_of_range(f"{name} of {len(given)} items: {self._least} to {self._most}")
+            raise out_of_range(
+                f"{name} has {len(given)} items: expected {self._least} to {self._most}"
+            )
         return [self._item.of_json(f"{name}[{at}]", each) for at, each in enumerate(given)]
 
 
@@ -264,7 +272,9 @@ class Record(Kind):
 
 def value_fields(name: str, about: str) -> tuple[Field, Field]:
     """The two forms of a value in a request; `value_in` reads them."""
-    return Field(name, Text(), about), Field(f"{name}_base64", Base64(), "The same, as base64.")
+    return Field(name, Text(), about), Field(
+        f"{name}_base64", Base64(), f"A base64 alternative to `{name}`, for binary data."
+    )
 
 
 def value_in(fields: Mapping[str, Any], name: str) -> bytes:
@@ -283,7 +293,7 @@ def query_of(query: bytes, fields: Mapping[str, Field]) -> dict[str, object]:
         if name not in fields:
             raise unknown("parameter", name, fields)
         if name in found:
-            raise malformed(f"the parameter {name} is given twice")
+            raise malformed(f"the parameter {name} appears twice: pass it once")
         found[name] = fields[name].kind.of_text(name, unquoted(text))
     return found
 
@@ -293,7 +303,7 @@ def unquoted(text: bytes) -> bytes:
 
 
 def unknown(what: str, name: str, allowed: Iterable[str]) -> ProblemError:
-    return malformed(f"unknown {what} {shown(name)}: there are {', '.join(allowed) or 'none'}")
+    return malformed(f"unknown {what} {shown(name)}; supported: {', '.join(allowed) or 'none'}")
 
 
 def _bytes_of(kind: Kind, name: str, given: object) -> bytes:
@@ -302,4 +312,4 @@ def _bytes_of(kind: Kind, name: str, given: object) -> bytes:
     try:
         return given.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:
-        raise malformed(f"{name} contains half of a surrogate pair") from None
+        raise malformed(f"{name} is not valid Unicode: it contains an unpaired surrogate") from None

@@ -33,9 +33,9 @@ def parsed(data: bytes, what: str = "the body") -> object:
     try:
         return json.loads(data.decode(), parse_constant=_refuse)
     except UnicodeDecodeError as error:
-        raise malformed(f"{what} is no UTF-8 at byte {error.start}") from None
+        raise malformed(f"{what} is not valid UTF-8 at byte {error.start}") from None
     except ValueError as error:
-        raise malformed(f"{what} is no JSON: {error}") from None
+        raise malformed(f"{what} is not valid JSON: {error}") from None
 
 
 def _outside_strings(data: bytes) -> bytes:
@@ -48,7 +48,7 @@ def _depth_of(data: bytes) -> int:
 
 
 def _refuse(constant: str) -> NoReturn:
-    raise ValueError(f"JSON has no {constant}")
+    raise ValueError(f"{constant} is not allowed in JSON")
 
 
 def checked(data: bytes) -> bytes:

@@ -42,10 +42,22 @@ OPERATIONS_MAX = 256
 VALUES_BYTES = 1 << 20
 """A page with values ends after so many bytes of them."""
 
-_VALUE = {**value("value"), "counter": told(INTEGER, "The number, if the value is a counter.")}
+_VALUE = {
+    **value("value"),
+    "counter": told(INTEGER, "The value as an integer, if the key holds a counter."),
+}
 _ENTRY = record({**_VALUE, "version": INTEGER}, key=TEXT, found=FLAG)
-_PATH = Field("path", Name(JSON_PATH_BYTES_MAX), "As $.items[0].name; without it, $.", "$")
-_IF_VERSION = Field("if_version", VERSION, "Only at this version; 0: only where nothing is.")
+_PATH = Field(
+    "path",
+    Name(JSON_PATH_BYTES_MAX),
+    "A JSON path, such as $.items[0].name. Default: $, the whole document.",
+    "$",
+)
+_IF_VERSION = Field(
+    "if_version",
+    VERSION,
+    "Requires the key to be at this version; 0 requires that it does not exist.",
+)
 _PUT = Record(
     KEY,
     *_inputs.value_fields("value", "The value."),
@@ -75,7 +87,12 @@ def _entry(found: MGetEntry) -> Document:
 @routes.add(
     "GET /v1/kv",
     "Lists keys by name.",
-    query=(PREFIX, Field("values", Flag(), "Adds entries with the values.", False), *PAGE, STALE),
+    query=(
+        PREFIX,
+        Field("values", Flag(), "Also returns the keys' values, in `entries`.", False),
+        *PAGE,
+        STALE,
+    ),
     answer=record({"entries": array(_ENTRY)}, keys=array(TEXT), cursor=nullable(TEXT)),
 )
 async def list_keys(request: Request) -> Document:
@@ -131,7 +148,11 @@ async def get_keys(request: Request) -> Document:
 @routes.add(
     "GET /v1/history/{key}",
     "Lists the versions of a key, newest first.",
-    query=(Field("limit", Integer(1, HISTORY_ENTRIES_MAX), "At most so many.", 10),),
+    query=(
+        Field(
+            "limit", Integer(1, HISTORY_ENTRIES_MAX), "The maximum number of items to return.", 10
+        ),
+    ),
     answer=record(entries=array(record(_VALUE, version=INTEGER, at_ms=INTEGER))),
 )
 async def get_history(request: Request) -> Document:
@@ -142,9 +163,9 @@ async def get_history(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/json/{key}",
-    "Returns a part of a JSON document.",
+    "Returns the value at a path in a JSON document.",
     query=(_PATH,),
-    answer=RawBody("The part, as it is stored.", (JSON,)),
+    answer=RawBody("The JSON value at the path, exactly as stored.", (JSON,)),
     answer_headers=ETAG,
 )
 async def get_json(request: Request) -> Answer:
@@ -158,9 +179,9 @@ async def get_json(request: Request) -> Answer:
 
 @routes.add(
     "PUT /v1/json/{key}",
-    "Sets a part of a JSON document.",
+    "Sets the value at a path in a JSON document.",
     query=(_PATH,),
-    body=RawBody("The part.", (JSON,)),
+    body=RawBody("The JSON value to set.", (JSON,)),
     answer=record(version=INTEGER),
     answer_headers=ETAG,
 )
@@ -172,9 +193,11 @@ async def put_json(request: Request) -> Answer:
 
 @routes.add(
     "DELETE /v1/json/{key}",
-    "Deletes a part of a JSON document.",
+    "Deletes the value at a path in a JSON document.",
     query=(_PATH,),
-    answer=record(version=told(nullable(INTEGER), "Null if the key was deleted.")),
+    answer=record(
+        version=told(nullable(INTEGER), "The key's new version; null if the whole key was deleted.")
+    ),
 )
 async def delete_json(request: Request) -> Document:
     left = await request.client.kv.json_del(request.names[0], request.args["path"])
@@ -183,8 +206,15 @@ async def delete_json(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/transactions",
-    "Changes keys of one partition, all or none.",
-    body=Record(Field("operations", ListOf(_OPERATION, OPERATIONS_MAX), "In order.", REQUIRED)),
+    "Atomically changes several keys of one partition.",
+    body=Record(
+        Field(
+            "operations",
+            ListOf(_OPERATION, OPERATIONS_MAX),
+            "The operations, applied in order.",
+            REQUIRED,
+        )
+    ),
     answer=record(operations=INTEGER, version=INTEGER),
     others=FAILED,
 )
@@ -198,8 +228,9 @@ async def commit(request: Request) -> Document:
             raise ProblemError(
                 400,
                 "wrong_routing_key",
-                f"{shown(changes[0].key)} and {shown(change.key)} are in different partitions:"
-                " give the keys of a transaction one tag, as {order:7}state and {order:7}total",
+                f"{shown(changes[0].key)} and {shown(change.key)} are in different partitions: "
+                "use the same hash tag in all keys of a transaction, for example "
+                f"{{order:7}}state and {{order:7}}total",
             )
     version, _ = await gateway.write(Commit(namespace, partition, changes=changes), partition)
     return {"operations": len(changes), "version": version}

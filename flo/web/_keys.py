@@ -40,12 +40,12 @@ from flo.wire.counters import COUNTER_MARK, number_of
 from flo.wire.limits import I64_MAX, I64_MIN, TTL_MS_MAX, U64_MAX
 from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCursor
 
-KEY = Field("key", Name(), "The key, slashes included.", REQUIRED)
-TTL = Field("ttl", Duration(TTL_MS_MAX), "The time to live; 0 is for ever.", 0)
-BY = Field("by", Integer(I64_MIN, I64_MAX), "The amount.", 1)
+KEY = Field("key", Name(), "The key, which may contain slashes.", REQUIRED)
+TTL = Field("ttl", Duration(TTL_MS_MAX), "The time to live; 0 means no expiry.", 0)
+BY = Field("by", Integer(I64_MIN, I64_MAX), "The amount to add.", 1)
 VERSION = Integer(0, U64_MAX)
-FAILED = {412: RawBody("A condition did not hold.", (PROBLEM,))}
-ETAG = {"ETag": "The version, in quotes."}
+FAILED = {412: RawBody("A precondition of the request failed.", (PROBLEM,))}
+ETAG = {"ETag": "The key's version, in quotes."}
 _EVENTS = EVENTS.encode()
 
 routes = Routes("Keys", KEY)
@@ -53,26 +53,41 @@ routes = Routes("Keys", KEY)
 
 @routes.add(
     "GET /v1/kv/{key}",
-    "Returns the value; with `Accept: text/event-stream` also its changes.",
+    "Returns a key's value. With `Accept: text/event-stream`, also streams its changes.",
     query=(
         WAIT,
         STALE,
-        Field("expires", Flag(), "Adds Flo-Expires-Ms, with a second read.", False),
+        Field(
+            "expires",
+            Flag(),
+            "Adds the Flo-Expires-Ms response header, at the cost of a second read.",
+            False,
+        ),
     ),
     headers=(
-        Field("If-Match", Text(), "412 at other versions."),
+        Field("If-Match", Text(), "Returns 412 unless the key is at this version."),
         Field(
-            "If-None-Match", Text(), '304 at this version, as "7"; with wait, waits for another.'
+            "If-None-Match",
+            Text(),
+            'Returns 304 if the key is at this version, such as "7". With `wait`, first '
+            "waits for a change.",
         ),
-        Field("Last-Event-ID", Text(), "For events: the version that is known."),
+        Field(
+            "Last-Event-ID",
+            Text(),
+            "For server-sent events: the last version that the client received.",
+        ),
     ),
     answer=RawBody("The value.", (BYTES, EVENTS)),
     answer_headers={
         **ETAG,
-        "Flo-Expires-Ms": "With expires, and for HEAD: the milliseconds that the key still lives.",
-        "Flo-Counter": "The number, if the value is a counter.",
+        "Flo-Expires-Ms": "Milliseconds until the key expires; only with `expires` or HEAD.",
+        "Flo-Counter": "The value as an integer, if the key holds a counter.",
     },
-    others={304: RawBody("The version is still the same.", ()), **FAILED},
+    others={
+        304: RawBody("Not modified: the key is still at the version in If-None-Match.", ()),
+        **FAILED,
+    },
 )
 async def get_key(request: Request) -> Answer | Events:
     client, key, args, headers = request.client, request.names[0], request.args, request.headers
@@ -80,7 +95,7 @@ async def get_key(request: Request) -> Answer | Events:
         return await _follow(request)
     known = headers.get(b"if-none-match")
     if args["wait"] and args["stale"]:
-        raise malformed("a stale read cannot wait: leave out stale or wait")
+        raise malformed("a stale read cannot wait: omit either stale or wait")
     if args["wait"] and known is not None:
         found = await _changed(client, key, known, args["wait"])
     elif args["wait"] or args["stale"]:
@@ -91,7 +106,7 @@ async def get_key(request: Request) -> Answer | Events:
         raise not_found("key", key)
     tag = tag_of(found.version)
     if b"if-match" in headers and not matches(headers[b"if-match"], tag, weakly=False):
-        raise ProblemError(412, "cas_mismatch", f"the version is {found.version}")
+        raise ProblemError(412, "cas_mismatch", f"If-Match failed: the version is {found.version}")
     if known is not None and matches(known, tag):
         return Answer(304, [(b"etag", tag), NO_STORE])
     head = [*BYTES_HEADERS, (b"etag", tag)]
@@ -140,7 +155,7 @@ async def _watch(client: FloClient, key: str, place: KvWatchCursor, wait_ms: int
 
 async def _follow(request: Request) -> Events:
     if request.args["wait"] or request.args["stale"]:
-        raise malformed("events continue until the client leaves: leave out wait and stale")
+        raise malformed("wait and stale cannot be used with server-sent events: omit them")
     last = request.headers.get(b"last-event-id")
     place = _place_at(cast(int, VERSION.of_text("Last-Event-ID", last))) if last else START
 
@@ -164,10 +179,20 @@ def _event_of(change: KvChange) -> bytes:
 
 @routes.add(
     "PUT /v1/kv/{key}",
-    "Stores the body.",
-    query=(TTL, Field("if", Choice("present", "absent"), "Only if the key is so.")),
-    headers=(IF_MATCH, Field("If-None-Match", Choice("*"), "Only where nothing is.")),
-    body=RawBody("The value, whatever its content type."),
+    "Stores the request body as the key's value.",
+    query=(
+        TTL,
+        Field(
+            "if",
+            Choice("present", "absent"),
+            "Writes only if the key exists (present) or does not exist (absent).",
+        ),
+    ),
+    headers=(
+        IF_MATCH,
+        Field("If-None-Match", Choice("*"), "Pass * to write only if the key does not exist."),
+    ),
+    body=RawBody("The value to store, with any content type."),
     answer=record(version=INTEGER),
     answer_headers=ETAG,
     others=FAILED,
@@ -187,9 +212,11 @@ def versioned(version: int) -> Answer:
 def _put_options(request: Request) -> PutOptions:
     state, absent = request.args["if"], request.headers.get(b"if-none-match")
     if [state, absent, request.headers.get(b"if-match")].count(None) < 2:
-        raise malformed("give only one of if, If-Match and If-None-Match")
+        raise malformed(
+            "pass only one of the parameter `if` and the headers If-Match and If-None-Match"
+        )
     if absent not in (None, b"*"):
-        raise malformed(f"If-None-Match of {shown(absent)}: a write takes only *")
+        raise malformed(f"invalid value {shown(absent)} for If-None-Match: a write accepts only *")
     options = PutOptions(ttl_ms=request.args["ttl"], cas_version=version_in(request.headers))
     if absent or state == "absent":
         options.condition = Condition.IF_ABSENT
@@ -226,7 +253,7 @@ async def increment(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/touch/{key}",
-    "Sets the time to live.",
+    "Sets a key's time to live.",
     query=(TTL._replace(default=REQUIRED),),
     headers=(IF_MATCH,),
     answer=record(ttl_ms=nullable(INTEGER)),

@@ -17,7 +17,10 @@ class InFlightLimiter:
             detail = f"{own} requests from this address are in flight: send fewer at a time"
             raise ProblemError(429, "too_many_requests", detail)
         if self._count >= self._most:
-            detail = f"{self._count} requests are in flight: try again later, or another node"
+            detail = (
+                f"the server is busy with {self._count} requests in flight: try again later or "
+                "use another node"
+            )
             raise ProblemError(503, "overloaded", detail)
         self._count += 1
         self._counts[address] = own + 1

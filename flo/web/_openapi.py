@@ -13,23 +13,29 @@ from flo.wire.messages.access import RIGHT_NAMES
 _PROBLEM = record(
     status=INTEGER,
     title=TEXT,
-    code=told(TEXT, "A stable name, such as cas_mismatch."),
-    ran=told(words("no", "yes", "unknown"), "Whether the request had its effect."),
+    code=told(TEXT, "A stable error code, such as cas_mismatch."),
+    ran=told(words("no", "yes", "unknown"), "Whether the request took effect."),
     detail=TEXT,
 )
 _PROBLEMS = {
-    "4XX": "The request is refused, and has not run.",
-    "5XX": "503 and 507: it has not run. 504: its outcome is unknown. 501: this server cannot.",
+    "4XX": "The request was rejected and had no effect.",
+    "5XX": (
+        "503 and 507: the request had no effect. 504: its outcome is unknown. 501: this server "
+        "does not support it."
+    ),
 }
 _DENIALS = {
     "401": "The cluster needs an API key, and the request has no valid one.",
-    "403": "The key lacks the permission, or the page is from another site.",
-    "429": "Too many wrong keys, or too many requests, from this address; or a limit is reached.",
+    "403": "The API key lacks the permission, or the request's origin is not allowed.",
+    "429": (
+        "This address sent too many invalid API keys or too many requests, or a configured limit "
+        "was reached."
+    ),
 }
 _SCHEME = {
     "type": "http",
     "scheme": "bearer",
-    "description": "An API key. A cluster that requires none serves requests without one.",
+    "description": "An API key. Optional unless the cluster requires API keys.",
 }
 
 
@@ -42,9 +48,11 @@ def document_of(routes: Iterable[Route]) -> Document:
         "info": {
             "title": "Flo",
             "version": __version__,
-            "description": "Names are percent-encoded; their limits count bytes, and those of"
-            " 4,095 include the namespace. A last `{key}` of a path is all that follows,"
-            " slashes included.",
+            "description": (
+                "Names in URLs are percent-encoded. Length limits are in bytes, and the "
+                "4,095-byte limit includes the namespace. A trailing `{key}` matches the rest of "
+                "the path, including slashes."
+            ),
         },
         "servers": [{"url": "."}],
         "paths": paths,
@@ -86,7 +94,7 @@ def _operation(route: Route) -> Document:
 
 def _needs(route: Route) -> str:
     if route.needs in (NO_KEY, ANY_KEY):
-        return "Needs no key." if route.needs == NO_KEY else "Any key will do."
+        return "Needs no API key." if route.needs == NO_KEY else "Accepts any valid API key."
     where = "its namespace" if route.has_namespace else "all namespaces"
     return f"Needs the {RIGHT_NAMES[route.needs]} permission in {where}."
 

@@ -33,15 +33,23 @@ from flo.wire.messages.export import Kind
 
 _DETAILS_AT_ONCE = 16
 _LEASE = Duration(LEASE_MS_MAX, least_ms=1)
-_SEQS = Field("seqs", ListOf(Integer(0, U64_MAX), QUEUE_SEQUENCES_MAX), "The messages.", REQUIRED)
+_SEQS = Field(
+    "seqs",
+    ListOf(Integer(0, U64_MAX), QUEUE_SEQUENCES_MAX),
+    "The messages' sequence numbers.",
+    REQUIRED,
+)
 _COUNTS = {
     "queue": TEXT,
     **dict.fromkeys(("ready", "delayed", "leased", "dead"), INTEGER),
     "delivery": words("lease", "consume"),
 }
 _DETAILS = {
-    "last_seq": told(INTEGER, "The number of the latest message; each enqueue adds one."),
-    "oldest_ms": told(nullable(INTEGER), "When the message was enqueued that is delivered next."),
+    "last_seq": told(INTEGER, "The sequence number of the most recently enqueued message."),
+    "oldest_ms": told(
+        nullable(INTEGER),
+        "When the next message to be delivered was enqueued, in Unix milliseconds.",
+    ),
     "visibility_ms": INTEGER,
     "max_attempts": INTEGER,
 }
@@ -49,7 +57,13 @@ _MESSAGE = record(
     value("payload"), seq=INTEGER, priority=INTEGER, delivery_count=INTEGER, enqueued_at_ms=INTEGER
 )
 _MESSAGES = record(messages=array(_MESSAGE))
-ASKED = record(asked=told(INTEGER, "How many were named; those in another state are ignored."))
+ASKED = record(
+    asked=told(
+        INTEGER,
+        "The number of items that the request selected, including any that were ignored because of "
+        "their state.",
+    )
+)
 REMOVED = record(removed=INTEGER)
 
 routes = Routes("Queues", Field("queue", Name(), "The queue.", REQUIRED))
@@ -99,8 +113,14 @@ def _messages(found: DequeueResult) -> Document:
 
 @routes.add(
     "GET /v1/queues",
-    "Lists queues with their counts.",
-    query=(PREFIX, *PAGE, Field("details", Flag(), "Adds what one queue's route has.", False)),
+    "Lists queues with their message counts.",
+    query=(
+        PREFIX,
+        *PAGE,
+        Field(
+            "details", Flag(), "Includes each queue's details, as in GET /v1/queues/{queue}.", False
+        ),
+    ),
     answer=page("queues", record(_DETAILS, **_COUNTS)),
 )
 async def list_queues(request: Request) -> Document:
@@ -144,14 +164,26 @@ async def delete_queue(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/queues/{queue}/messages",
-    "Enqueues the body.",
+    "Enqueues the request body as a message.",
     query=(
-        Field("priority", Integer(0, U8_MAX), "The lowest is delivered first.", 0),
-        Field("delay", Duration(TTL_MS_MAX), "It is delivered after this time.", 0),
-        Field("dedup", Name(255), "A message with the same one within five minutes is skipped."),
+        Field(
+            "priority",
+            Integer(0, U8_MAX),
+            "The message's priority; lower values are delivered first.",
+            0,
+        ),
+        Field("delay", Duration(TTL_MS_MAX), "Delays delivery by this duration.", 0),
+        Field(
+            "dedup",
+            Name(255),
+            "A deduplication key: further messages with this key are skipped for five minutes.",
+        ),
     ),
-    body=RawBody("The payload, whatever its content type."),
-    answer=record({"repeated": told(FLAG, "With dedup: whether it was skipped.")}, seq=INTEGER),
+    body=RawBody("The message payload, with any content type."),
+    answer=record(
+        {"repeated": told(FLAG, "With `dedup`: whether the message was skipped as a duplicate.")},
+        seq=INTEGER,
+    ),
 )
 async def enqueue(request: Request) -> Document:
     args = request.args
@@ -163,8 +195,15 @@ async def enqueue(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/queues/{queue}/messages",
-    "Shows the next messages without taking them.",
-    query=(Field("limit", Integer(1, QUEUE_COUNT_MAX), "At most so many.", QUEUE_COUNT_MAX),),
+    "Returns the next messages without leasing or removing them.",
+    query=(
+        Field(
+            "limit",
+            Integer(1, QUEUE_COUNT_MAX),
+            "The maximum number of items to return.",
+            QUEUE_COUNT_MAX,
+        ),
+    ),
     answer=_MESSAGES,
 )
 async def peek(request: Request) -> Document:
@@ -173,11 +212,11 @@ async def peek(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/queues/{queue}/dequeue",
-    "Takes messages, which come back unless they are acknowledged.",
+    "Leases messages, which are redelivered unless acknowledged in time.",
     query=(
-        Field("count", Integer(1, QUEUE_COUNT_MAX), "At most so many.", 1),
+        Field("count", Integer(1, QUEUE_COUNT_MAX), "The maximum number of items to return.", 1),
         WAIT,
-        Field("visibility", _LEASE, "The lease; without it, the queue's setting."),
+        Field("visibility", _LEASE, "The lease duration. Default: the queue's setting."),
     ),
     answer=_MESSAGES,
 )
@@ -188,7 +227,10 @@ async def dequeue(request: Request) -> Document:
 
 
 @routes.add(
-    "POST /v1/queues/{queue}/ack", "Deletes leased messages.", body=Record(_SEQS), answer=ASKED
+    "POST /v1/queues/{queue}/ack",
+    "Acknowledges leased messages, which deletes them.",
+    body=Record(_SEQS),
+    answer=ASKED,
 )
 async def ack_messages(request: Request) -> Document:
     await request.client.queue.ack(request.names[0], request.args["seqs"])
@@ -197,14 +239,20 @@ async def ack_messages(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/queues/{queue}/nack",
-    "Returns leased messages, or makes them dead letters.",
-    body=Record(_SEQS, Field("dead", Flag(), "They become dead letters.", False), PAUSE),
+    "Releases leased messages for redelivery, or dead-letters them.",
+    body=Record(
+        _SEQS,
+        Field("dead", Flag(), "Dead-letters the messages instead of redelivering them.", False),
+        PAUSE,
+    ),
     answer=ASKED,
 )
 async def nack_messages(request: Request) -> Document:
     args = request.args
     if args["dead"] and args["delay"]:
-        raise malformed("dead letters are not delivered again: leave out dead or delay")
+        raise malformed(
+            "dead and delay cannot be combined, because dead letters are not redelivered"
+        )
     options = NackOptions(None, args["dead"], args["delay"])
     await request.client.queue.nack(request.names[0], args["seqs"], options)
     return {"asked": len(args["seqs"])}
@@ -212,8 +260,13 @@ async def nack_messages(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/queues/{queue}/touch",
-    "Extends leases.",
-    body=Record(_SEQS, Field("visibility", _LEASE, "From now; without it, the queue's setting.")),
+    "Extends the leases of messages.",
+    body=Record(
+        _SEQS,
+        Field(
+            "visibility", _LEASE, "The new lease duration, from now. Default: the queue's setting."
+        ),
+    ),
     answer=ASKED,
 )
 async def touch_messages(request: Request) -> Document:
@@ -224,7 +277,7 @@ async def touch_messages(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/queues/{queue}/purge",
-    "Deletes all messages but dead letters.",
+    "Deletes all of a queue's messages except dead letters.",
     answer=REMOVED,
     right=ADMIN,
 )
@@ -234,7 +287,7 @@ async def purge(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/queues/{queue}/dead",
-    "Shows dead letters, oldest first.",
+    "Lists a queue's dead letters, oldest first.",
     query=(LIMIT,),
     answer=_MESSAGES,
 )
@@ -245,7 +298,7 @@ async def list_dead_messages(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/queues/{queue}/requeue",
-    "Puts dead letters back.",
+    "Moves dead letters back into the queue.",
     body=Record(_SEQS._replace(default=None), ALL, PAUSE, one_of=("seqs", "all")),
     answer=ASKED,
 )

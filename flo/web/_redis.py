@@ -82,22 +82,24 @@ class _Score(Kind):
 _SCORE = _Score()
 _BOUND = Pattern(
     r"\(?-?(?:inf|[0-9]{1,30}(?:\.[0-9]{1,30})?(?:e[-+]?[0-9]{1,2})?)",
-    "a score; after ( it is left out",
+    "a score, prefixed with ( for an exclusive bound",
     70,
 )
 _MEMBER = _inputs.value_fields("member", "The member.")
 _ONE_FORM = ("member", "member_base64")
-_ADDED = Record(*_MEMBER, Field("score", _SCORE, "Its score.", REQUIRED), one_of=_ONE_FORM)
+_ADDED = Record(*_MEMBER, Field("score", _SCORE, "The member's score.", REQUIRED), one_of=_ONE_FORM)
 _KEY = record(
     key=TEXT,
     type=words(*_SIZES),
     ttl_ms=nullable(INTEGER),
-    size=told(INTEGER, "The bytes of a string, or the elements of another type."),
+    size=told(
+        INTEGER, "The length in bytes for a string, or the number of elements for other types."
+    ),
 )
 AT = "/v1/redis/{database}"
 NAMES = (
-    Field("database", Integer(0, len(DATABASES) - 1), "The number of the database.", REQUIRED),
-    Field("key", Name(_KEY_BYTES_MAX), "The key, slashes included.", REQUIRED),
+    Field("database", Integer(0, len(DATABASES) - 1), "The Redis database number.", REQUIRED),
+    Field("key", Name(_KEY_BYTES_MAX), "The key, which may contain slashes.", REQUIRED),
 )
 
 routes = Routes("Redis", *NAMES)
@@ -122,7 +124,11 @@ async def run(
     for reply in replies:
         if isinstance(reply, ReplyError):
             if reply.message.startswith("WRONGTYPE"):
-                raise ProblemError(409, "wrong_type", "the key holds another type of value")
+                raise ProblemError(
+                    409,
+                    "wrong_type",
+                    "the key holds a different Redis type than this route expects",
+                )
             raise malformed(reply.message.removeprefix("ERR "))
     return replies
 
@@ -150,7 +156,7 @@ def _ttl(reply: int) -> int | None:
 
 @routes.add(
     "GET /v1/redis",
-    "Counts the keys of the databases that have any.",
+    "Counts the keys of each non-empty Redis database.",
     answer=record(databases=array(record(database=INTEGER, keys=INTEGER))),
     is_global=True,
     right=ANY_KEY,
@@ -167,7 +173,7 @@ async def list_databases(request: Request) -> Document:
     f"GET {AT}/keys",
     "Lists keys with type, size and time to live.",
     query=(
-        Field("match", Name(), "A pattern as of SCAN, such as user:*.", "*"),
+        Field("match", Name(), "A glob pattern as in Redis SCAN, such as user:*.", "*"),
         Field("type", Choice(*_SIZES), "Only keys of this type."),
         *PAGE,
     ),
@@ -184,7 +190,10 @@ async def list_redis_keys(request: Request) -> Document:
 
 
 @routes.add(
-    f"GET {AT}/keys/{{key}}", "Returns type, size and time to live.", answer=_KEY, in_database=True
+    f"GET {AT}/keys/{{key}}",
+    "Returns a key's type, size and time to live.",
+    answer=_KEY,
+    in_database=True,
 )
 async def get_redis_key(request: Request) -> Document:
     found = await _describe(request, [_bytes(request.names[1])])
@@ -206,7 +215,7 @@ async def delete_redis_key(request: Request) -> Document:
 
 @routes.add(
     f"POST {AT}/touch/{{key}}",
-    "Sets the time to live.",
+    "Sets a key's time to live.",
     query=(TTL._replace(default=REQUIRED),),
     answer=record(ttl_ms=nullable(INTEGER)),
     in_database=True,
@@ -222,7 +231,7 @@ async def touch_redis_key(request: Request) -> Document:
 
 @routes.add(
     f"GET {AT}/strings/{{key}}",
-    "Returns a string.",
+    "Returns the value of a Redis string.",
     answer=RawBody("The value."),
     answer_headers={"Flo-Expires-Ms": "The milliseconds until the key expires, if it does."},
     in_database=True,
@@ -238,9 +247,16 @@ async def get_string(request: Request) -> Answer:
 
 @routes.add(
     f"PUT {AT}/strings/{{key}}",
-    "Stores the body as a string, in place of any value.",
-    query=(TTL, Field("if", Choice("present", "absent"), "Only if the key is so.")),
-    body=RawBody("The value, whatever its content type."),
+    "Stores the request body as a Redis string, replacing any existing value.",
+    query=(
+        TTL,
+        Field(
+            "if",
+            Choice("present", "absent"),
+            "Writes only if the key exists (present) or does not exist (absent).",
+        ),
+    ),
+    body=RawBody("The value to store, with any content type."),
     answer=record(ttl_ms=nullable(INTEGER)),
     others=FAILED,
     in_database=True,
@@ -250,7 +266,9 @@ async def put_string(request: Request) -> Document:
     condition = {None: (), "present": ("XX",), "absent": ("NX",)}[state]
     command = ("SET", key, request.body, *condition, *(("PX", ms) if ms else ()))
     if await run(request, database, [command], writes=True) == [None]:
-        raise ProblemError(412, "condition_failed", f"the key is not {state}")
+        raise ProblemError(
+            412, "condition_failed", f"the condition if={state} failed: the key is not {state}"
+        )
     return {"ttl_ms": ms or None}
 
 
@@ -258,14 +276,14 @@ async def put_string(request: Request) -> Document:
     f"GET {AT}/zsets/{{key}}",
     "Reads members of a sorted set, by score.",
     query=(
-        Field("min", _BOUND, "The lowest score; after ( it is left out.", "-inf"),
-        Field("max", _BOUND, "The highest score; after ( it is left out.", "inf"),
-        Field("reverse", Flag(), "The highest first.", False),
-        Field("offset", Integer(0, U32_MAX), "Skips so many.", 0),
+        Field("min", _BOUND, "The minimum score; prefix it with ( for an exclusive bound.", "-inf"),
+        Field("max", _BOUND, "The maximum score; prefix it with ( for an exclusive bound.", "inf"),
+        Field("reverse", Flag(), "Returns the highest scores first.", False),
+        Field("offset", Integer(0, U32_MAX), "The number of items to skip.", 0),
         LIMIT,
     ),
     answer=record(
-        count=told(INTEGER, "Of the whole set."),
+        count=told(INTEGER, "The total number of members in the sorted set."),
         members=array(record(value("member"), score={"anyOf": [NUMBER, words(*_INFINITE)]})),
     ),
     in_database=True,

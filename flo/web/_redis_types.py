@@ -23,7 +23,7 @@ class _Pair(Record):
 
     def __init__(self) -> None:
         field = _inputs.value_fields("field", "The field.")
-        both = (*field, *_inputs.value_fields("value", "Its value."))
+        both = (*field, *_inputs.value_fields("value", "The field's value."))
         super().__init__(*both, one_of=("field", "field_base64"))
         self.schema["allOf"] = [{"oneOf": [{"required": [name]} for name in self._VALUES]}]
 
@@ -38,9 +38,9 @@ _PAIRS = ListOf(_Pair(), MEMBERS_MAX)
 _FIELDS, _MEMBERS, _VALUES = (
     ListOf(_one(name), MEMBERS_MAX) for name in ("field", "member", "value")
 )
-_MATCH = Field("match", Name(), "A pattern as of SCAN, such as user:*.", "*")
-_COUNT = told(INTEGER, "Of the whole key.")
-_CURSOR = told(nullable(TEXT), "Continues the list; null on the last page.")
+_MATCH = Field("match", Name(), "A glob pattern as in Redis SCAN, such as user:*.", "*")
+_COUNT = told(INTEGER, "The total number of elements in the key.")
+_CURSOR = told(nullable(TEXT), "The cursor for the next page; null on the last page.")
 _FIELD = record(value("field") | value("value"))
 _CHANGED = record(added=INTEGER, removed=INTEGER)
 
@@ -145,7 +145,7 @@ async def change_set(request: Request) -> Document:
 @routes.add(
     f"GET {AT}/lists/{{key}}",
     "Reads elements of a list, from the left.",
-    query=(Field("offset", Integer(0, U32_MAX), "Skips so many.", 0), LIMIT),
+    query=(Field("offset", Integer(0, U32_MAX), "The number of items to skip.", 0), LIMIT),
     answer=record(count=_COUNT, elements=array(record(value("value"), index=INTEGER))),
     in_database=True,
 )
@@ -159,10 +159,10 @@ async def get_list(request: Request) -> Document:
 
 @routes.add(
     f"POST {AT}/lists/{{key}}",
-    "Adds elements at an end of a list, or removes one.",
+    "Appends or prepends elements to a list, or removes one element.",
     body=Record(
-        Field("append", _VALUES, "Elements for the right end."),
-        Field("prepend", _VALUES, "Elements for the left end, which keep their order."),
+        Field("append", _VALUES, "Elements to append to the list."),
+        Field("prepend", _VALUES, "Elements to prepend to the list, keeping their order."),
         Field("remove", _one("value"), "Removes the first element with this value."),
         one_of=("append", "prepend", "remove"),
     ),
@@ -182,7 +182,7 @@ async def change_list(request: Request) -> Document:
 @routes.add(
     f"GET {AT}/streams/{{key}}",
     "Reads entries of a stream.",
-    query=(Field("reverse", Flag(), "The newest first.", False), *PAGE),
+    query=(Field("reverse", Flag(), "Returns the newest entries first.", False), *PAGE),
     answer=record(
         count=_COUNT, cursor=_CURSOR, entries=array(record(id=TEXT, fields=array(_FIELD)))
     ),

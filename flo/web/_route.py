@@ -27,16 +27,22 @@ ANY_KEY = 0
 NO_KEY = -1
 """In place of a right."""
 
-NAMESPACE = Field("namespace", Name(NAMESPACE_BYTES_MAX, least=0), "Without it, default.")
-WAIT = Field("wait", Duration(WAIT_MS_MAX), "Holds the answer back until there is one.", 0)
-STALE = Field("stale", Flag(), "Asks the nearest replica, whose answer may be old.", False)
-PREFIX = Field("prefix", Name(least=0), "Only names that begin with this.", "")
-LIMIT = Field("limit", Integer(1, 1000), "At most so many.", 100)
-CURSOR = Field("cursor", Cursor(), "The cursor of the page before.")
+NAMESPACE = Field(
+    "namespace", Name(NAMESPACE_BYTES_MAX, least=0), "The namespace to use. Default: `default`."
+)
+WAIT = Field(
+    "wait", Duration(WAIT_MS_MAX), "Long polling: waits up to this duration for a result.", 0
+)
+STALE = Field(
+    "stale", Flag(), "Reads from the nearest replica, which may return outdated data.", False
+)
+PREFIX = Field("prefix", Name(least=0), "Lists only names with this prefix.", "")
+LIMIT = Field("limit", Integer(1, 1000), "The maximum number of items to return.", 100)
+CURSOR = Field("cursor", Cursor(), "The cursor returned with the previous page.")
 PAGE = (LIMIT, CURSOR)
-FORCE = Field("force", Flag(), "Also if it is not empty.", False)
-PAUSE = Field("delay", Duration(LEASE_MS_MAX), "They are delivered again after this time.", 0)
-ALL = Field("all", TrueFlag(), "All dead letters.")
+FORCE = Field("force", Flag(), "Deletes the queue or stream even if it is not empty.", False)
+PAUSE = Field("delay", Duration(LEASE_MS_MAX), "Delays redelivery by this duration.", 0)
+ALL = Field("all", TrueFlag(), "Selects all dead letters.")
 
 
 class Request:

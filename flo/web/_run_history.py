@@ -17,22 +17,25 @@ PAGE_BYTES = 2 << 20
 _ENTRY = record(
     {**value("output"), **value("former")},
     at_ms=INTEGER,
-    type=told(TEXT, "Such as run.created, step.completed or step.patched."),
+    type=told(TEXT, "The event type, such as run.created, step.completed or step.patched."),
     summary=TEXT,
     significant=FLAG,
     step=nullable(INTEGER),
     name=TEXT,
     reason=TEXT,
-    by=told(TEXT, "The name of the API key with which an edit was made."),
+    by=told(TEXT, "For an edit: the name of the API key that was used."),
 )
 
-routes = Routes("Runs", RUN, Field("step", Integer(0, STEPS_MAX), "Its number.", REQUIRED))
+routes = Routes("Runs", RUN, Field("step", Integer(0, STEPS_MAX), "The step number.", REQUIRED))
 
 
 @routes.add(
     "GET /v1/runs/{run}/history",
-    "Returns what has happened to a run, oldest first.",
-    query=(Field("significant", Flag(), "Without steps that begin or succeed.", False), *PAGE),
+    "Returns a run's event history, oldest first.",
+    query=(
+        Field("significant", Flag(), "Omits the events for steps starting or succeeding.", False),
+        *PAGE,
+    ),
     answer=page("entries", _ENTRY),
 )
 async def get_run_history(request: Request) -> Document:
@@ -63,8 +66,15 @@ def _entry(entry: RunEntry) -> Document:
 
 @routes.add(
     "POST /v1/runs/{run}/steps/{step}/patch",
-    "Makes a step a success with the body as its output.",
-    query=(Field("reason", Name(REASON_BYTES_MAX, least=0), "The history keeps it.", ""),),
+    "Marks a step as succeeded, with the request body as its output.",
+    query=(
+        Field(
+            "reason",
+            Name(REASON_BYTES_MAX, least=0),
+            "A reason to record in the run's history.",
+            "",
+        ),
+    ),
     body=RawBody("The output.", (JSON,)),
     answer=record(id=TEXT, patched=told(INTEGER, "The number of the step.")),
 )
@@ -78,8 +88,15 @@ async def patch_step(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/runs/{run}/steps/{step}/accept",
-    "Accepts the stored step for which a run is blocked.",
-    query=(Field("reason", Name(REASON_BYTES_MAX, least=0), "The history keeps it.", ""),),
+    "Unblocks a run by accepting a stored step that no longer matches the code.",
+    query=(
+        Field(
+            "reason",
+            Name(REASON_BYTES_MAX, least=0),
+            "A reason to record in the run's history.",
+            "",
+        ),
+    ),
     answer=record(id=TEXT, accepted=told(INTEGER, "The number of the step.")),
 )
 async def accept_step(request: Request) -> Document:

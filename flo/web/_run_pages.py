@@ -67,5 +67,5 @@ def _read(cursor: bytes) -> tuple[_Mark | None, dict[bytes, int]]:
     if not cursor:
         return None, {}
     if len(cursor) < _MARK.size or (len(cursor) - _MARK.size) % _HINT.size:
-        raise malformed("this is no cursor of runs: give that of the page before")
+        raise malformed("invalid cursor for listing runs: pass the previous page's cursor")
     return _MARK.unpack_from(cursor), dict(_HINT.iter_unpack(cursor[_MARK.size :]))

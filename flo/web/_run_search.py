@@ -28,25 +28,32 @@ _CURSOR = Struct(">QHQ")
 _STATES = ListOf(Choice(*FILTER_STATES), len(FILTER_STATES))
 _TIME = Integer(TIME_MS_MIN, TIME_MS_MAX)
 _FILTER = (
-    Field("function", Name(NAME_BYTES_MAX), "Only those of this function or action."),
-    Field("states", _STATES, "Only those in these states.", ()),
-    Field("state", _STATES, "Another name for states.", ()),
-    Field("key", Name(), "Only those that were started with this idempotency key."),
-    Field("labels", Labels(), "A JSON object: only those with all of these labels."),
-    Field("since", _TIME, "Only those created at this time or later, in unix milliseconds."),
-    Field("until", _TIME, "Only those created before this time."),
+    Field("function", Name(NAME_BYTES_MAX), "Selects runs of this function or action."),
+    Field("states", _STATES, "Selects runs in these states.", ()),
+    Field("state", _STATES, "An alias of `states`.", ()),
+    Field("key", Name(), "Selects runs started with this idempotency key."),
+    Field("labels", Labels(), "Selects runs that have all the labels in this JSON object."),
+    Field("since", _TIME, "Selects runs created at or after this time, in Unix milliseconds."),
+    Field("until", _TIME, "Selects runs created before this time, in Unix milliseconds."),
 )
 _BULK = (
     *_FILTER,
-    Field("dry_run", Flag(), "Only counts the runs.", False),
-    Field("limit", Integer(1, PAGE_RUNS), "At most so many runs in this request.", PAGE_RUNS),
+    Field("dry_run", Flag(), "Counts the matching runs without changing them.", False),
+    Field(
+        "limit",
+        Integer(1, PAGE_RUNS),
+        "The maximum number of runs to process in this request.",
+        PAGE_RUNS,
+    ),
     CURSOR,
 )
 _DONE = record(
-    matched=told(INTEGER, "The runs of this page that match the filter."),
-    changed=told(INTEGER, "0 in a dry run."),
-    skipped=told(INTEGER, "Those that were left as they are."),
-    cursor=told(nullable(TEXT), "Repeat the request with it; null after the last page."),
+    matched=told(INTEGER, "The number of runs in this page that match the filter."),
+    changed=told(INTEGER, "The number of runs changed; 0 in a dry run."),
+    skipped=told(INTEGER, "The number of matching runs that were skipped."),
+    cursor=told(
+        nullable(TEXT), "Repeat the request with this cursor to continue; null after the last page."
+    ),
 )
 
 routes = Routes("Runs")
@@ -120,6 +127,6 @@ def _read_cursor(request: Request) -> tuple[int, Position]:
     if not cursor:
         return request.client.runs._gateway.now_ms(), Position()
     if not _CURSOR.size < len(cursor) <= _CURSOR.size + NAME_BYTES_MAX:
-        raise malformed("this is no cursor of this request: give that of the page before")
+        raise malformed("invalid cursor for this request: pass the previous page's cursor")
     began_ms, partition, at = _CURSOR.unpack_from(cursor)
     return began_ms, Position(Source(cursor[_CURSOR.size :], partition), at)

@@ -45,7 +45,7 @@ class Labels(Kind):
     def __init__(self) -> None:
         self._text = Name(TEXT_BYTES_MAX, least=2)
         self.schema = {**self._text.schema, "contentMediaType": JSON, "examples": ['{"gpu": true}']}
-        self.wanted = 'a JSON object, as {"gpu": true}'
+        self.wanted = 'a JSON object, such as {"gpu": true}'
 
     def of_text(self, name: str, text: bytes) -> object:
         self._text.of_text(name, text)
@@ -56,10 +56,21 @@ class Labels(Kind):
 
 _NAME = Name(NAME_BYTES_MAX)
 _START = (
-    Field("key", _NAME, "The same key is the same run."),
-    Field("delay", Duration(TTL_MS_MAX), "It begins after this time.", 0),
-    Field("priority", Integer(0, U8_MAX), "The highest is taken first.", DEFAULT_PRIORITY),
-    Field("labels", Labels(), "A JSON object: only for a worker with these labels."),
+    Field(
+        "key",
+        _NAME,
+        "An idempotency key: starting again with the same key returns the existing run.",
+    ),
+    Field("delay", Duration(TTL_MS_MAX), "Delays the start of the run by this duration.", 0),
+    Field(
+        "priority",
+        Integer(0, U8_MAX),
+        "The run's priority; higher values run first.",
+        DEFAULT_PRIORITY,
+    ),
+    Field(
+        "labels", Labels(), "A JSON object of labels that a worker must have to execute the run."
+    ),
 )
 _TIME_MS_MAX = (1 << 53) - 1
 _TIME = nullable(INTEGER)
@@ -73,29 +84,36 @@ LISTED_RUN = {
     "created_ms": INTEGER,
     **dict.fromkeys(("taken_ms", "ended_ms", "due_ms"), _TIME),
     **dict.fromkeys(("step_count", "waits", "messages"), INTEGER),
-    "blocked": told(nullable(TEXT), "Why no worker could replay the delayed run so far."),
-    "key": told(nullable(TEXT), "The idempotency key of its start."),
-    "error": told(nullable(TEXT), "Its latest error. A list has the beginning of a long one."),
+    "blocked": told(
+        nullable(TEXT), "Why the run is blocked: the reason that workers could not replay it."
+    ),
+    "key": told(nullable(TEXT), "The idempotency key that the run was started with."),
+    "error": told(nullable(TEXT), "The run's latest error. Long errors are truncated in listings."),
 }
 _STEP = record(
     value("output"),
     number=INTEGER,
     id=TEXT,
     name=TEXT,
-    kind=told(TEXT, "step, sleep, receive, event, call, try, value or post."),
-    status=told(TEXT, "open, done, failed, elapsed, abandoned, cut or dropped."),
+    kind=told(TEXT, "The step's kind: step, sleep, receive, event, call, try, value or post."),
+    status=told(TEXT, "The step's status: open, done, failed, elapsed, abandoned, cut or dropped."),
     child=nullable(TEXT),
     detail=TEXT,
     began_ms=INTEGER,
-    ended_ms=told(_TIME, "While it is open: when its time is over."),
+    ended_ms=told(
+        _TIME, "When the step ended, or its deadline if it is still open, in Unix milliseconds."
+    ),
 )
-_OUTPUT = {**value("output"), "output": told(nullable(TEXT), "Null unless it has completed.")}
+_OUTPUT = {
+    **value("output"),
+    "output": told(nullable(TEXT), "The run's output; null unless the run has completed."),
+}
 _DETAILS = record(
     {**value("input"), **_OUTPUT},
     **LISTED_RUN,
-    why=told(array(TEXT), "What it waits for, in sentences."),
+    why=told(array(TEXT), "A human-readable explanation of what the run is waiting for."),
     outcome=TEXT,
-    traceback=told(nullable(TEXT), "Where the code raised the error."),
+    traceback=told(nullable(TEXT), "The traceback of the run's error."),
     labels=array(TEXT),
     parent=nullable(TEXT),
     steps=array(_STEP),
@@ -104,14 +122,21 @@ _DETAILS = record(
 )
 _FUNCTION = record(
     function=TEXT,
-    app=told(nullable(TEXT), "Null for an action."),
+    app=told(nullable(TEXT), "The app that defines the function; null for an action."),
     deleted=FLAG,
     attempts=INTEGER,
     counts=record(None, **dict.fromkeys(STATES, INTEGER)),
-    engine=told(FLAG, "The engine serves it: a workflow, a schedule or deployments."),
-    on=told(array(TEXT), "The events that start it."),
+    engine=told(
+        FLAG,
+        "Whether this is an internal function that Flo runs for workflows, schedules or "
+        "deployments.",
+    ),
+    on=told(array(TEXT), "The events that trigger the function."),
     cancel_on=array(record(event=TEXT, field=nullable(TEXT))),
-    key=told(nullable(TEXT), "The field of the input for whose values the limits count."),
+    key=told(
+        nullable(TEXT),
+        "An input field: the function's limits apply separately to each of its values.",
+    ),
     **dict.fromkeys(("concurrency", "debounce_ms", "throttle_ms"), nullable(INTEGER)),
 )
 _WORKER = record(
@@ -126,9 +151,14 @@ _WORKER = record(
     heartbeat_ms=INTEGER,
 )
 _ACTION = record(action=TEXT, timeout_ms=INTEGER, max_retries=INTEGER, owner=nullable(TEXT))
-_CHANGED = record(id=TEXT, changed=told(FLAG, "False if there was nothing to do."))
-RUN = Field("run", Pattern("r[0-7][0-9a-v]{25}", "the id of a run", 27), "The run.", REQUIRED)
-REASON = Field("reason", Name(TEXT_BYTES_MAX, least=0), "The run keeps it as its error.", "")
+_CHANGED = record(id=TEXT, changed=told(FLAG, "Whether the request changed anything."))
+RUN = Field("run", Pattern("r[0-7][0-9a-v]{25}", "the id of a run", 27), "The run's id.", REQUIRED)
+REASON = Field(
+    "reason",
+    Name(TEXT_BYTES_MAX, least=0),
+    "The reason for cancelling, stored as the run's error.",
+    "",
+)
 
 routes = Routes(
     "Runs",
@@ -146,7 +176,7 @@ def handle_of(request: Request) -> Run[Any]:
 
 @routes.add(
     "GET /v1/functions",
-    "Lists functions and actions, with triggers, limits and the numbers of their runs.",
+    "Lists functions and actions with their triggers, limits and run counts.",
     answer=record(functions=array(_FUNCTION)),
 )
 async def list_functions(request: Request) -> Document:
@@ -180,8 +210,10 @@ def _function(parts: list[FunctionInfo]) -> Document:
     "POST /v1/functions/{function}/runs",
     "Starts a run with the body as its input.",
     query=_START,
-    body=RawBody("The input, or nothing.", (JSON,)),
-    answer=record(id=TEXT, existed=told(FLAG, "A run with this key was there.")),
+    body=RawBody("The run's input (optional).", (JSON,)),
+    answer=record(
+        id=TEXT, existed=told(FLAG, "Whether a run with this idempotency key already existed.")
+    ),
 )
 async def start_run(request: Request) -> Document:
     args = request.args
@@ -199,7 +231,13 @@ async def start_run(request: Request) -> Document:
 @routes.add(
     "GET /v1/runs/{run}",
     "Returns a run with its input, output and steps.",
-    query=(Field("at", Integer(0, _TIME_MS_MAX), "As it was at this time, in unix milliseconds."),),
+    query=(
+        Field(
+            "at",
+            Integer(0, _TIME_MS_MAX),
+            "Returns the run as it was at this time, in Unix milliseconds.",
+        ),
+    ),
     answer=_DETAILS,
 )
 async def get_run(request: Request) -> Document:
@@ -235,12 +273,12 @@ def _step(step: RunStep) -> Document:
 
 @routes.add(
     "GET /v1/runs/{run}/result",
-    "Returns how a run has ended.",
+    "Returns a run's result.",
     query=(WAIT,),
     answer=record(
         _OUTPUT,
         id=TEXT,
-        state=told(nullable(TEXT), "Null if it has not ended."),
+        state=told(nullable(TEXT), "The run's final state; null if it has not finished."),
         error=nullable(TEXT),
     ),
 )
@@ -259,8 +297,8 @@ async def get_result(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/runs/{run}/messages/{message}",
-    "Sends the body to a run.",
-    body=RawBody("The message, or nothing.", (JSON,)),
+    "Sends the request body to a run as a message.",
+    body=RawBody("The message's value (optional).", (JSON,)),
     answer=record(id=TEXT, sent=TEXT),
 )
 async def send_message(request: Request) -> Document:
@@ -270,7 +308,7 @@ async def send_message(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/runs/{run}/cancel",
-    "Ends a run.",
+    "Cancels a run.",
     query=(REASON,),
     answer=_CHANGED,
 )
@@ -283,8 +321,8 @@ async def cancel_run(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/runs/{run}/retry",
-    "Runs an ended run again; steps that succeeded stay.",
-    query=(Field("from_step", Integer(0, STEPS_MAX), "Repeats the steps from this one on."),),
+    "Retries a finished run, keeping the results of successful steps.",
+    query=(Field("from_step", Integer(0, STEPS_MAX), "Re-executes this step and all later ones."),),
     answer=_CHANGED,
 )
 async def retry_run(request: Request) -> Document:
@@ -294,12 +332,14 @@ async def retry_run(request: Request) -> Document:
     }
 
 
-@routes.add("POST /v1/runs/{run}/pause", "Lets no worker take a run.", answer=_CHANGED)
+@routes.add(
+    "POST /v1/runs/{run}/pause", "Pauses a run, so that no worker picks it up.", answer=_CHANGED
+)
 async def pause_run(request: Request) -> Document:
     return {"id": request.names[0], "changed": await handle_of(request).pause()}
 
 
-@routes.add("POST /v1/runs/{run}/resume", "Ends the pause.", answer=_CHANGED)
+@routes.add("POST /v1/runs/{run}/resume", "Resumes a paused run.", answer=_CHANGED)
 async def resume_run(request: Request) -> Document:
     return {"id": request.names[0], "changed": await handle_of(request).resume()}
 
@@ -328,9 +368,9 @@ async def list_actions(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/actions/{action}/invoke",
-    "Starts a run of an action; the routes of runs tell its status.",
+    "Starts a run of an action. Use /v1/runs/{run} to check its status.",
     query=_START,
-    body=RawBody("The input, whatever its content type."),
+    body=RawBody("The action's input, with any content type."),
     answer=record(id=TEXT),
 )
 async def invoke_action(request: Request) -> Document:

@@ -31,9 +31,14 @@ def record(optional: dict[str, Schema] | None = None, /, **required: Schema) -> 
 
 def value(name: str) -> dict[str, Schema]:
     """The optional fields of a value."""
-    return {name: TEXT, f"{name}_base64": told(TEXT, f"In place of {name}, if that is no UTF-8.")}
+    return {
+        name: TEXT,
+        f"{name}_base64": told(
+            TEXT, f"Base64, returned instead of `{name}` if the data is not valid UTF-8."
+        ),
+    }
 
 
 def page(name: str, item: Schema) -> Schema:
-    cursor = told(nullable(TEXT), "Continues the list; null on the last page.")
+    cursor = told(nullable(TEXT), "The cursor for the next page; null on the last page.")
     return record(None, **{name: array(item)}, cursor=cursor)

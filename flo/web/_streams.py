@@ -45,9 +45,11 @@ _LINE_ENDS_MAX = 4 * APPEND_RECORDS_MAX
 
 STREAM = Field("stream", Name(), "The stream.", REQUIRED)
 ID = RecordId()
-FROM = Field("from", ID, "The first id, included.")
-_TAIL = Field("tail", Flag(), "Only records that are appended from now on.", False)
-_PARTITION = Field("partition", Integer(0, STREAM_PARTITIONS_MAX - 1), "Only this partition.")
+FROM = Field("from", ID, "The record id to start from (inclusive).")
+_TAIL = Field("tail", Flag(), "Reads only records that are appended from now on.", False)
+_PARTITION = Field(
+    "partition", Integer(0, STREAM_PARTITIONS_MAX - 1), "The stream partition to use."
+)
 
 MODE = words("shared", "exclusive", "key_shared")
 RECORD = record(
@@ -63,7 +65,7 @@ _GROUP = record(
     pending=INTEGER,
     lag=INTEGER,
     dead=INTEGER,
-    kept=told(FLAG, "Its stream was deleted; only the settings are left."),
+    kept=told(FLAG, "Whether the group's stream was deleted, leaving only the group's settings."),
 )
 _SIZE = {"stream": TEXT, "count": INTEGER, "bytes": INTEGER, "partitions": INTEGER, "last_id": TEXT}
 
@@ -129,7 +131,7 @@ async def _info(client: FloClient, name: str) -> StreamInfo:
 
 @routes.add(
     "GET /v1/streams/{stream}",
-    "Returns ids, size and groups.",
+    "Returns a stream's first and last ids, size and consumer groups.",
     answer=record(None, **_SIZE, first_id=TEXT, groups=array(_GROUP)),
 )
 async def get_stream(request: Request) -> Document:
@@ -160,10 +162,10 @@ async def delete_stream(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/streams/{stream}/records",
-    "Appends the body; headers `Flo-Header-NAME` become its headers.",
+    "Appends the request body to a stream. `Flo-Header-NAME` headers become record headers.",
     query=(Field("key", Name(), "Records with the same key go to one partition."), _PARTITION),
     body=RawBody(f"The payload. With {LINES}, each line is a record.", (BYTES, LINES)),
-    answer=record(id=told(TEXT, "That of the first record."), ids=array(TEXT)),
+    answer=record(id=told(TEXT, "The id of the first appended record."), ids=array(TEXT)),
 )
 async def append(request: Request) -> Document:
     kind = request.headers.get(b"content-type", b"").partition(b";")[0].strip().lower()
@@ -172,7 +174,12 @@ async def append(request: Request) -> Document:
     # Each line repeats the headers, which must not multiply the request.
     size = sum(len(name) + len(text) for name, text in headers) * len(payloads)
     if size > request.site.body_bytes_max:
-        raise ProblemError(413, "too_large", f"the headers of all lines have {size} bytes")
+        raise ProblemError(
+            413,
+            "too_large",
+            f"the headers are repeated for each line and total {size} bytes, over the request "
+            "size limit: send fewer lines",
+        )
     namespace, name = streams._place(request.names[0], None)
     key = request.args["key"] and request.args["key"].encode("utf-8", "surrogateescape")
     # Not `append_batch`, which may take several steps: these are appended all or none.
@@ -190,7 +197,10 @@ def lines_of(body: bytes) -> list[bytes]:
     lines = [each.removesuffix(b"\r") for each in body.removeprefix(BOM_UTF8).split(b"\n")]
     lines = [each for each in lines if each.strip()]
     if not 1 <= len(lines) <= APPEND_RECORDS_MAX:
-        raise out_of_range(f"a body of {len(lines)} lines: 1 to {APPEND_RECORDS_MAX}")
+        raise out_of_range(
+            f"the body has {len(lines)} lines that are not blank: expected 1 to "
+            f"{APPEND_RECORDS_MAX}"
+        )
     return lines
 
 
@@ -201,25 +211,40 @@ def _headers_of(request: Request) -> tuple[tuple[bytes, bytes], ...]:
         if name.startswith(_HEADER)
     )
     if len(found) > HEADERS_MAX:
-        raise out_of_range(f"{len(found)} headers of a record: at most {HEADERS_MAX}")
+        raise out_of_range(
+            f"the record has {len(found)} headers: at most {HEADERS_MAX} are allowed"
+        )
     for name, text in found:
         if not name or text.decode(errors="replace").encode() != text:
-            raise malformed(f"Flo-Header-NAME of {shown(name)}: give a name, and a value in UTF-8")
+            raise malformed(
+                f"invalid record header {shown(name)}: Flo-Header-NAME needs a non-empty name and "
+                "a UTF-8 value"
+            )
     return found
 
 
 def _check_start(request: Request) -> None:
     if request.args["tail"] and request.args["from"] is not None:
-        raise malformed("give only one of from and tail")
+        raise malformed("the parameters from and tail cannot be combined: pass only one")
 
 
 @routes.add(
     "GET /v1/streams/{stream}/records",
     "Reads records, oldest first.",
-    query=(FROM, Field("to", ID, "The last id, included."), LIMIT, WAIT, _TAIL, _PARTITION),
+    query=(
+        FROM,
+        Field("to", ID, "The record id to stop at (inclusive)."),
+        LIMIT,
+        WAIT,
+        _TAIL,
+        _PARTITION,
+    ),
     answer=record(
         records=array(RECORD),
-        next=told(nullable(TEXT), "The from of the following records; null if there were none."),
+        next=told(
+            nullable(TEXT),
+            "Pass this as `from` to continue reading; null if no records were returned.",
+        ),
     ),
 )
 async def read_records(request: Request) -> Document:
@@ -235,15 +260,21 @@ async def read_records(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/streams/{stream}/follow",
-    "Sends records as server-sent events, until the client leaves.",
+    "Streams records as server-sent events until the client disconnects.",
     query=(
         FROM,
         _TAIL,
         _PARTITION,
-        Field("format", Choice("payload", "json"), "With json, the data is the whole record."),
+        Field(
+            "format",
+            Choice("payload", "json"),
+            "With `json`, each event holds the whole record instead of only its payload.",
+        ),
     ),
-    headers=(Field("Last-Event-ID", ID, "Resumes after this id, in place of from and tail."),),
-    answer=RawBody("An event for each record.", (EVENTS,)),
+    headers=(
+        Field("Last-Event-ID", ID, "Resumes after this record id; overrides `from` and `tail`."),
+    ),
+    answer=RawBody("One server-sent event per record.", (EVENTS,)),
 )
 async def follow(request: Request) -> Events:
     _check_start(request)
@@ -276,7 +307,9 @@ async def follow(request: Request) -> Events:
 @routes.add(
     "POST /v1/streams/{stream}/trim",
     "Deletes all but the newest records.",
-    query=(Field("keep", Integer(1, RETENTION_MAX), "How many stay.", REQUIRED),),
+    query=(
+        Field("keep", Integer(1, RETENTION_MAX), "The number of newest records to keep.", REQUIRED),
+    ),
     answer=record(removed=INTEGER),
 )
 async def trim(request: Request) -> Document:

@@ -32,20 +32,24 @@ _SCHEDULE = record(
     cron=nullable(TEXT),
     interval_ms=nullable(INTEGER),
     timezone=TEXT,
-    max_concurrent=told(INTEGER, "0 for no limit."),
+    max_concurrent=told(INTEGER, "The maximum number of concurrent runs; 0 for no limit."),
     paused=FLAG,
-    next_ms=told(nullable(INTEGER), "The next scheduled time; null while it is paused."),
+    next_ms=told(nullable(INTEGER), "The next scheduled time; null while the schedule is paused."),
     last_ms=told(nullable(INTEGER), "The scheduled time that last started a run."),
     last_run=nullable(TEXT),
     skipped=told(INTEGER, "Scheduled times skipped because of max_concurrent."),
 )
-_CHANGED = record(function=TEXT, changed=told(FLAG, "False if there was nothing to do."))
-_STARTED = told(array(record(function=TEXT, id=TEXT)), "The runs that it starts.")
+_CHANGED = record(function=TEXT, changed=told(FLAG, "Whether the request changed anything."))
+_STARTED = told(
+    array(record(function=TEXT, id=TEXT)), "The ids of the runs that the event triggers."
+)
 _EVENT = record(
     id=TEXT,
     name=TEXT,
-    time_ms=told(INTEGER, "By the clock of its emitter."),
-    source=told(nullable(TEXT), "Who has emitted it, such as the id of a run."),
+    time_ms=told(
+        INTEGER, "When the event was emitted, in Unix milliseconds on the emitter's clock."
+    ),
+    source=told(nullable(TEXT), "The source of the event, such as a run id."),
     key=nullable(TEXT),
     runs=_STARTED,
     data=told(TEXT, "JSON."),
@@ -57,7 +61,12 @@ _PAGE_BYTES = 2 << 20
 
 routes = Routes(
     "Schedules and events",
-    Field("function", _NAME, "The function; that of a workflow is @workflow/NAME.", REQUIRED),
+    Field(
+        "function",
+        _NAME,
+        "The scheduled function's name; for a workflow, @workflow/NAME.",
+        REQUIRED,
+    ),
     Field("event", _NAME, "The name of the event.", REQUIRED),
 )
 
@@ -91,14 +100,14 @@ async def run_schedule(request: Request) -> Document:
 @routes.add(
     "GET /v1/events",
     "Lists events, newest first. A page may be short or empty, and still have a cursor.",
-    query=(Field("name", _NAME, "Only those with this name; * stands for any text.", "*"), *PAGE),
+    query=(Field("name", _NAME, "Lists only events with this name; * is a wildcard.", "*"), *PAGE),
     answer=page("events", _EVENT),
 )
 async def list_events(request: Request) -> Document:
     args, log = request.args, Log(request.client.runs._gateway, EVENTS)
     pattern, cursor = event_name(args["name"], is_pattern=True), args["cursor"]
     if cursor and len(cursor) != _POSITION.size:
-        raise malformed("this is no cursor of events: give that of the page before")
+        raise malformed("invalid cursor for listing events: pass the previous page's cursor")
     info = await log.info()
     last = min(info.last, StreamId(*_POSITION.unpack(cursor))) if cursor else info.last
     events: list[Document] = []
@@ -133,12 +142,18 @@ def _event(stored: StreamRecord) -> Document | None:
 @routes.add(
     "POST /v1/events/{event}",
     "Emits an event with the body as its data.",
-    query=(Field("key", _NAME, "For 24 hours, the same name and key are the same event."),),
-    body=RawBody("The data, or nothing.", (JSON,)),
+    query=(
+        Field(
+            "key",
+            _NAME,
+            "An idempotency key: events with the same name and key are deduplicated for 24 hours.",
+        ),
+    ),
+    body=RawBody("The event's data (optional).", (JSON,)),
     answer=record(
         id=TEXT,
         runs=_STARTED,
-        existed=told(FLAG, "An event with this key was there."),
+        existed=told(FLAG, "Whether an event with this idempotency key already existed."),
     ),
 )
 async def emit_event(request: Request) -> Document:
@@ -156,7 +171,12 @@ def _data_of(body: bytes) -> bytes:
         try:
             body = _encode(value).encode()
         except ValueError:
-            raise malformed("the data has too large a number, or half a surrogate pair") from None
+            raise malformed(
+                "the event data contains a number that is too large, or an unpaired Unicode "
+                "surrogate"
+            ) from None
     if len(body) > EVENT_BYTES_MAX:
-        raise ProblemError(413, "too_large", f"the data has more than {EVENT_BYTES_MAX} bytes")
+        raise ProblemError(
+            413, "too_large", f"the event data exceeds the limit of {EVENT_BYTES_MAX} bytes"
+        )
     return body

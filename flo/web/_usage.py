@@ -10,11 +10,15 @@ from flo.wire.limits import NAMESPACE_BYTES_MAX, QUOTA_MAX
 from flo.wire.messages.access import ADMIN
 
 _LIMIT = Integer(0, QUOTA_MAX)
-_MAX = told(nullable(INTEGER), "Null without a limit.")
+_MAX = told(nullable(INTEGER), "The configured limit; null if unlimited.")
 _QUEUE = record(
     queue=TEXT,
     messages=INTEGER,
-    payload_bytes=told(nullable(INTEGER), "Null until messages from before level 20 are counted."),
+    payload_bytes=told(
+        nullable(INTEGER),
+        "The total payload size; null until messages stored before the upgrade to level 20 have "
+        "been counted.",
+    ),
     max_messages=_MAX,
     max_bytes=_MAX,
 )
@@ -39,7 +43,7 @@ routes = Routes(
 
 @routes.add(
     "GET /v1/queues/{queue}/usage",
-    "Messages and bytes of a queue without its dead letters, and its limits.",
+    "Returns a queue's limits, message count and size, excluding dead letters.",
     answer=_QUEUE,
 )
 async def get_queue_usage(request: Request) -> Document:
@@ -49,10 +53,10 @@ async def get_queue_usage(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/queues/{queue}/limits",
-    "Changes the given limits of a queue.",
+    "Updates a queue's limits; omitted limits are unchanged.",
     body=Record(
-        Field("max_messages", _LIMIT, "0 removes the limit."),
-        Field("max_bytes", _LIMIT, "Of the payloads; 0 removes the limit."),
+        Field("max_messages", _LIMIT, "The new limit; 0 removes it."),
+        Field("max_bytes", _LIMIT, "The limit on total payload bytes; 0 removes it."),
     ),
     answer=record(queue=TEXT),
     right=ADMIN,
@@ -65,11 +69,21 @@ async def limit_queue(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/usage",
-    "Sizes and limits of the namespaces that the key may read, largest first.",
-    query=(Field("stale", Flag(), "Does not wait up to 2 s for a new count.", False),),
+    "Lists sizes and limits of the namespaces that the API key may read, largest first.",
+    query=(
+        Field(
+            "stale",
+            Flag(),
+            "Returns the last known sizes instead of waiting up to 2 s for a recount.",
+            False,
+        ),
+    ),
     answer=record(
         namespaces=array(_NAMESPACE),
-        uncounted=told(INTEGER, "Partitions that the sizes lack, as they are still being counted."),
+        uncounted=told(
+            INTEGER,
+            "The number of partitions that are still being counted and are missing from the sizes.",
+        ),
     ),
     is_global=True,
     right=ANY_KEY,
@@ -83,7 +97,7 @@ async def get_usage(request: Request) -> Document:
 @routes.add(
     "POST /v1/namespaces/{name}/limits",
     "Limits the size of a namespace.",
-    body=Record(Field("max_bytes", _LIMIT, "0 removes the limit.", REQUIRED)),
+    body=Record(Field("max_bytes", _LIMIT, "The new limit; 0 removes it.", REQUIRED)),
     answer=record(namespace=TEXT),
     is_global=True,
     right=ADMIN,

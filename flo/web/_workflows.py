@@ -47,21 +47,25 @@ from flo.workflow_types import (
 _YAML = "application/yaml"
 _PROGRAM_BYTES_MAX = 64 << 20
 _NAME = Name(WORKFLOW_NAME_BYTES_MAX)
-_VERSION = Field("version", _NAME, "By default the one that was deployed last.")
-_REVISION = Field("revision", Integer(1, U32_MAX), "In place of version: the nth deployed text.")
+_VERSION = Field("version", _NAME, "The workflow version. Default: the most recently deployed.")
+_REVISION = Field(
+    "revision",
+    Integer(1, U32_MAX),
+    "Selects the nth deployed definition. Cannot be combined with `version`.",
+)
 _STATUS = words(*STATUSES)
 _WORKFLOW = record(workflow=TEXT, version=TEXT, deployed_ms=INTEGER, disabled=FLAG)
 _SWITCHED = record(workflow=TEXT, disabled=FLAG)
 _RUN = record(
     {**value("input"), **value("output"), "output": nullable(TEXT)},
-    run=told(TEXT, "Its name, or else its id."),
-    id=told(TEXT, "For the routes of runs."),
+    run=told(TEXT, "The run's name, or its id if it has no name."),
+    id=told(TEXT, "The run's id, for use with the /v1/runs routes."),
     workflow=TEXT,
     version=TEXT,
-    revision=told(INTEGER, "That of the text which it follows."),
+    revision=told(INTEGER, "The revision of the workflow definition that the run uses."),
     status=_STATUS,
     step=told(TEXT, "The current step, or the last one."),
-    signal=told(nullable(TEXT), "The signal that it waits for."),
+    signal=told(nullable(TEXT), "The signal that the run is waiting for."),
     error=nullable(TEXT),
     attributes={"type": "object"},
     created_ms=INTEGER,
@@ -96,8 +100,8 @@ async def list_workflows(request: Request) -> Document:
 
 @routes.add(
     "PUT /v1/workflows/{workflow}",
-    "Deploys the body as the newest definition.",
-    body=RawBody("YAML or JSON, whatever its content type.", (_YAML,)),
+    "Deploys the request body as a workflow's latest definition.",
+    body=RawBody("The definition in YAML or JSON, with any content type.", (_YAML,)),
     answer=record(workflow=TEXT),
 )
 async def put_workflow(request: Request) -> Document:
@@ -107,7 +111,7 @@ async def put_workflow(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/workflows/{workflow}",
-    "Returns a definition as it was deployed.",
+    "Returns the source text of a workflow definition.",
     query=(_VERSION, _REVISION),
     answer=RawBody("The definition.", (_YAML,)),
 )
@@ -119,9 +123,11 @@ async def get_workflow(request: Request) -> Answer:
 
 @routes.add(
     "GET /v1/workflows/{workflow}/program",
-    "Returns a definition as the engine has read it.",
+    "Returns the parsed form of a workflow definition.",
     query=(_VERSION, _REVISION),
-    answer=RawBody("An object whose fields may change with its `format`.", (JSON,)),
+    answer=RawBody(
+        "The parsed definition. Its structure is versioned by the `format` field.", (JSON,)
+    ),
 )
 async def get_program(request: Request) -> Answer:
     name, serial = await _revision(request)
@@ -140,7 +146,7 @@ async def _revision(request: Request) -> tuple[bytes, int]:
     name = encode_text(request.names[0], "workflow name")
     function = function_name(name)
     if args["revision"] and args["version"]:
-        raise ProblemError(400, "malformed", "give version or revision, not both")
+        raise ProblemError(400, "malformed", "pass version or revision, not both")
     if args["revision"]:
         return name, args["revision"]
     if args["version"] not in (None, "latest"):
@@ -171,7 +177,7 @@ async def _stored(request: Request, name: bytes, key: bytes) -> bytes:
 
 @routes.add(
     "POST /v1/workflows/{workflow}/disable",
-    "Refuses new runs, and pauses schedule and trigger.",
+    "Disables a workflow: rejects new runs and pauses its schedule and trigger.",
     answer=_SWITCHED,
 )
 async def disable_workflow(request: Request) -> Document:
@@ -191,12 +197,16 @@ async def enable_workflow(request: Request) -> Document:
     "POST /v1/workflows/{workflow}/runs",
     "Starts a run with the body as its input.",
     query=(
-        Field("key", Name(KEY_BYTES_MAX), "The same key is the same run."),
-        Field("name", _NAME, "A name that stands for the run's id."),
+        Field(
+            "key",
+            Name(KEY_BYTES_MAX),
+            "An idempotency key: starting again with the same key returns the existing run.",
+        ),
+        Field("name", _NAME, "A name for the run, usable instead of its id."),
         _VERSION,
     ),
-    body=RawBody("The input; without one, {}.", (JSON,)),
-    answer=record(run=told(TEXT, "Its name, or else its id.")),
+    body=RawBody("The run's input. Default: {}.", (JSON,)),
+    answer=record(run=told(TEXT, "The run's name, or its id if it has no name.")),
 )
 async def start_workflow(request: Request) -> Document:
     args, data = request.args, _json.checked_if_given(request.body)
@@ -208,9 +218,13 @@ async def start_workflow(request: Request) -> Document:
     "GET /v1/workflow-runs",
     "Lists runs of workflows, newest first.",
     query=(
-        Field("workflow", _NAME, "Only those of this workflow."),
-        Field("status", Choice(*STATUSES), "Only those with this status."),
-        Field("search", Name(KEY_BYTES_MAX), "Text in id, workflow, step, input or attributes."),
+        Field("workflow", _NAME, "Lists only runs of this workflow."),
+        Field("status", Choice(*STATUSES), "Lists only runs with this status."),
+        Field(
+            "search",
+            Name(KEY_BYTES_MAX),
+            "Text to search for in a run's id, workflow, step, input or attributes.",
+        ),
         *PAGE,
     ),
     answer=page("runs", record(run=TEXT, workflow=TEXT, status=_STATUS, created_ms=INTEGER)),
@@ -259,7 +273,7 @@ async def get_workflow_run(request: Request) -> Document:
 
 @routes.add(
     "GET /v1/workflow-runs/{run}/history",
-    "Returns what a run has done, oldest first.",
+    "Returns a workflow run's event history, oldest first.",
     query=PAGE,
     answer=page("events", record(type=TEXT, detail=TEXT, at_ms=INTEGER)),
 )
@@ -273,7 +287,7 @@ async def get_workflow_history(request: Request) -> Document:
 @routes.add(
     "POST /v1/workflow-runs/{run}/signals/{signal}",
     "Sends the body to a run as a signal.",
-    body=RawBody("The payload, or nothing.", (JSON,)),
+    body=RawBody("The signal's payload (optional).", (JSON,)),
     answer=record(run=TEXT, sent=TEXT),
 )
 async def signal_workflow(request: Request) -> Document:
@@ -284,8 +298,15 @@ async def signal_workflow(request: Request) -> Document:
 
 @routes.add(
     "POST /v1/workflow-runs/{run}/cancel",
-    "Ends a run; an ended one stays as it is.",
-    query=(Field("reason", Name(HISTORY_BYTES_MAX, least=0), "The history keeps it.", ""),),
+    "Cancels a workflow run. Has no effect on a finished run.",
+    query=(
+        Field(
+            "reason",
+            Name(HISTORY_BYTES_MAX, least=0),
+            "A reason to record in the run's history.",
+            "",
+        ),
+    ),
     answer=record(run=TEXT),
 )
 async def cancel_workflow(request: Request) -> Document:

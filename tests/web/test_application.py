@@ -193,7 +193,7 @@ async def test_without_a_cluster():
             ok(await http.get("/health"))
             ready = await http.get("/ready")
             assert ready.status_code == 503
-            assert "does not answer" in ready.json()["issues"][0]
+            assert "is not responding" in ready.json()["issues"][0]
             refused(await http.put("/v1/kv/a"), 503, "connection_failed")
 
 

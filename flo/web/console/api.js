@@ -24,7 +24,7 @@ export class Problem extends Error {
 /** A tag for paths: path`queues/${name}/dead` is "v1/queues/a%2Fb/dead". */
 export function path(parts, ...names) {
   if (names.some((name) => name === "." || name === "..")) {
-    throw new Problem('A browser cannot put the name "." or ".." into an address.', { ran: "no" });
+    throw new Problem('A browser cannot put the name "." or ".." into a URL.', { ran: "no" });
   }
   return `v1/${String.raw({ raw: parts }, ...names.map(encoded))}`;
 }
@@ -82,13 +82,13 @@ export async function request(method, target, options = {}) {
     });
     text = await response.text();
   } catch {
-    throw new Problem("The node does not answer.", { code: "no_answer" });
+    throw new Problem("The node is not responding.", { code: "no_answer" });
   }
   if (response.ok && asText) return text;
   if (response.ok) return method === "HEAD" ? response.headers : JSON.parse(text, exact);
   const isOurs = response.headers.get("Content-Type")?.startsWith("application/problem+json");
   const problem = isOurs && text ? JSON.parse(text) : {};
-  throw new Problem(problem.detail ?? `The answer was ${response.status} ${response.statusText}.`, {
+  throw new Problem(problem.detail ?? `The server returned ${response.status} ${response.statusText}.`, {
     ...problem,
     status: response.status,
   });

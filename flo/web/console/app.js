@@ -83,7 +83,7 @@ function Namespaces({ route, access }) {
 function Health({ cluster: { data, error, late } }) {
   const findings = (data?.findings ?? []).filter(({ severity }) => severity !== "advisory");
   let [tone, text] = ["good", "Healthy"];
-  if (error || late) [tone, text] = ["critical", "No answer"];
+  if (error || late) [tone, text] = ["critical", "No response"];
   else if (!data) [tone, text] = ["", "Connecting"];
   else if (findings.length) {
     tone = findings.some(({ severity }) => severity === "critical") ? "critical" : "warning";
@@ -118,11 +118,11 @@ function Silence({ cluster: { data, error, at } }) {
   const others = data?.hosted ? data.nodes.filter((node) => !node.self && node.client_address) : [];
   return html`<${Alert}>
     <strong>
-      ${error?.status ? html`<${Sentence} text=${error.message} />` : "The node does not answer."}
+      ${error?.status ? html`<${Sentence} text=${error.message} />` : "The node is not responding."}
     </strong>
     <p>
-      ${at && `What you see is from ${clock(at)}. `}The console keeps asking.
-      ${others.length > 0 && " Other nodes have it too:"}
+      ${at && `Showing data from ${clock(at)}. `}Retrying automatically.
+      ${others.length > 0 && " Try the console on another node:"}
       ${others.map(
         ({ id, client_address: address }) =>
           html`${" "}<a href="//${address}/${location.hash}">node ${id}</a>`,
@@ -138,7 +138,7 @@ const Lost = () =>
 const Elsewhere = ({ route, access }) =>
   html`<${Heading} title=${PAGES.find(({ at }) => at === route.path[0]).title} />
     <${Lacking} title="The namespace ${shown(route.namespace)} is not permitted for this key" access=${access}>
-      <a href=${href([route.path[0]], { namespace: homeOf(access) })}>Go there</a>
+      <a href=${href([route.path[0]], { namespace: homeOf(access) })}>Switch namespace</a>
     <//>`;
 
 function OwnKey({ access }) {

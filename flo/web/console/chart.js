@@ -83,7 +83,7 @@ export function Chart({ title, samples, lines, unit }) {
         viewBox="0 0 100 100"
         preserveAspectRatio="none"
         role="img"
-        aria-label="${title} over time. The arrow keys choose a moment."
+        aria-label="${title} over time. Use the arrow keys to select a time."
         tabindex="0"
         onpointermove=${moved}
         onpointerleave=${() => point(null)}

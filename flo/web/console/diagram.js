@@ -41,7 +41,7 @@ function doing(step) {
 }
 
 const extras = ({ each, retry, poll }) =>
-  [each && "for each", retry && `${count(retry.attempts)} tries`, poll && "polls"]
+  [each && "for each", retry && `${count(retry.attempts)} attempts`, poll && "polls"]
     .filter(Boolean)
     .join(" · ");
 
@@ -127,7 +127,7 @@ export function Diagram({ program, taken, status }) {
   );
   if (!graph) {
     return html`<p class="empty muted">
-      ${program.format === FORMAT ? "It is too large for a picture." : "A newer node can draw it."}
+      ${program.format === FORMAT ? "The workflow is too large to draw." : "Upgrade this node to draw the workflow."}
     </p>`;
   }
   const path = taken ?? [];

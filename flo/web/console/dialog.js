@@ -106,6 +106,6 @@ export const Field = ({ label, initial = "", lines, ...rest }) =>
 export const TimeField = (properties) =>
   html`<${Field}
     pattern="0|([0-9]+([.][0-9]+)?(ms|min|s|m|h|d))+"
-    title="A time, such as 500ms, 30s or 1h30m"
+    title="A duration, such as 500ms, 30s or 1h30m"
     ...${properties}
   />`;

@@ -74,7 +74,7 @@ export const CALLS = {
     ],
   },
   dequeue: {
-    title: "Take a message",
+    title: "Dequeue a message",
     note: "The message is leased, and delivered again unless it is acknowledged in time.",
     fields: [QUEUE],
     http: ({ queue }) => ({ method: "POST", target: path`queues/${queue}/dequeue` }),

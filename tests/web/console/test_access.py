@@ -37,9 +37,9 @@ async def manage_keys(console: Console) -> tuple[str, str]:
     await console.open("access")
     await console.shows("The cluster is open")
     await console.button("New API key").click()
-    await expect(console.dialog).to_contain_text("every client needs a key, this console too")
+    await expect(console.dialog).to_contain_text("needs a key, including this console")
     await created(console, "boss", "write")
-    await expect(console.dialog).to_contain_text("create an admin key of all namespaces first")
+    await expect(console.dialog).to_contain_text("create an admin key for all namespaces first")
     await looks_right(console, "create")
     await created(console, "boss", "admin")
     boss = await shown_key(console)
@@ -77,13 +77,13 @@ async def test_keys_are_made_used_and_withdrawn(browser: Browser, tmp_path, monk
         await console.shows("The key report has the permission read in shop")
         await console.open("keys", namespace="other")
         await console.shows("The namespace other is not permitted for this key")
-        await console.link("Go there").click()
+        await console.link("Switch namespace").click()
         await console.button("New key").click()
         await console.fill({"Key": "a"})
         await console.dialog.get_by_role("button", name="Create").click()
         await expect(console.dialog).to_contain_text("needs the right write")
         console.namespace = "shop"
-        for path, text in (("clients", "shown to admins"), ("", "Partitions"), ("docs", "/v1/kv")):
+        for path, text in (("clients", "requires admin"), ("", "Partitions"), ("docs", "/v1/kv")):
             await console.open(path)
             await console.shows(text)
 
@@ -105,7 +105,7 @@ async def test_keys_are_made_used_and_withdrawn(browser: Browser, tmp_path, monk
             await console.shows("following")
             await console.open("access")
             await console.button("Revoke boss").click()
-            await expect(console.dialog).to_contain_text("the last key that manages keys")
+            await expect(console.dialog).to_contain_text("the last key that can manage keys")
             await console.confirm("boss")
             await console.tells("Revoked the key boss")
             await console.shows("Sign in to Flo")

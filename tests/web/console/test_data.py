@@ -90,12 +90,12 @@ async def test_dead_letters_go_back_one_or_all(console: Console, client: FloClie
     await console.filter("Payload contains", "letter 57")
     await expect(console.rows("Dead letters")).to_have_count(1)
     await console.rows("Dead letters").get_by_role("button").click()
-    await console.tells("Sent 1 dead letter back")
+    await console.tells("Requeued 1 dead letter")
     back = (await client.queue.dequeue(ODD_NAME, 10, DequeueOptions(visibility_ms="1h"))).messages
     assert [each.payload for each in back] == [b"letter 57"]
 
-    await console.button("Send all back").click()
-    await console.tells("Sent 59 dead letters back")
+    await console.button("Requeue all").click()
+    await console.tells("Requeued 59 dead letters")
     assert (await client.queue.info(ODD_NAME)).ready == 59
 
     await client.queue.nack(ODD_NAME, [back[0].seq], NackOptions(to_dlq=True))
@@ -125,7 +125,7 @@ async def test_a_stream_is_read_from_any_place(console: Console, client: FloClie
     await console.filter("From id or time", str(records[58].id))
     await expect(payloads).to_have_text(["record 58", "record 59"])
     await console.filter("From id or time", "yesterday")
-    await console.shows("Give an id")
+    await console.shows("Enter an id")
     await console.filter("From id or time", f"{datetime.now().year + 2}-01-01 12:00")
     await console.shows("No records here")
     await console.filter("From id or time", "2020-01-01")
@@ -181,9 +181,9 @@ async def test_dead_letters_of_a_group_go_back(console: Console, client: FloClie
     await client.stream.group_nack("events", "g", ids)
     await client.stream.group_read("events", "g", "c")
     await console.open("streams", "events", "groups", "g", tab="dead")
-    await console.button(f"Send back {ids[1]}").click()
+    await console.button(f"Requeue {ids[1]}").click()
     await expect(console.column("Dead letters", "Payload")).to_have_text(["a", "c"])
-    await console.button("Send all back").click()
+    await console.button("Requeue all").click()
     await console.shows("No dead letters")
     again = (await client.stream.group_read("events", "g", "c")).records
     assert sorted(each.payload for each in again) == [b"a", b"b", b"c"]

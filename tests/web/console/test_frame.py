@@ -66,8 +66,10 @@ async def test_a_stopped_node_is_a_finding(console: Console, nodes: EmbeddedClus
         findings = console.main.get_by_role("list", name="Findings")
         await expect(findings).to_contain_text("Node 3 is unreachable")
         await expect(findings).to_contain_text("start it")
-        await expect(console.column("Nodes", "State").last).to_contain_text("away")
-        await expect(console.column("Partitions", "Followers")).to_contain_text(["3: away"] * 4)
+        await expect(console.column("Nodes", "State").last).to_contain_text("unreachable")
+        await expect(console.column("Partitions", "Followers")).to_contain_text(
+            ["3: unreachable"] * 4
+        )
         await console.filter("Filter", "partition 2")
         await expect(console.column("Partitions", "Partition")).to_have_text(["2"])
         await expect(console.page.get_by_role("complementary")).to_contain_text("finding")
@@ -103,9 +105,7 @@ async def test_a_drained_node_and_a_copy_without_a_vote_are_shown(browser: Brows
                 await cluster_calls.change(client, MembersChange(UNDRAIN, 1))
                 await cluster_calls.change(client, MembersChange(SET, replication=2))
             followers = console.column("Partitions", "Followers")
-            await expect(followers).to_have_text(
-                [re.compile(r"^node \d: copy without a vote$")] * 4
-            )
+            await expect(followers).to_have_text([re.compile(r"^node \d: non-voting replica$")] * 4)
             await console.shows("Nothing is wrong")
 
 
@@ -115,9 +115,9 @@ async def test_a_node_that_does_not_answer_is_told_and_comes_back(
     await client.stream.append("events", "before")
     await console.open("streams", "events", tab="live")
     await console.shows("following")
-    banner = console.main.get_by_role("alert").filter(has_text="keeps asking")
+    banner = console.main.get_by_role("alert").filter(has_text="Retrying automatically")
     async with stopped(nodes, 1):
-        await expect(banner).to_contain_text("The node does not answer")
+        await expect(banner).to_contain_text("The node is not responding")
         other = re.escape(nodes.endpoints.split(",")[1])
         await expect(console.link("node 2")).to_have_attribute("href", re.compile(f"{other}/#/str"))
         await client.stream.append("events", "meanwhile")
@@ -140,7 +140,7 @@ async def test_a_client_is_found_and_ended(console: Console, address: str) -> No
             await console.filter("Name, library or address", "REPORTS")
             await expect(console.column("Clients", "Client")).to_have_text([name])
             number = await console.column("Clients", "Id").inner_text()
-            await console.button(f"End connection {number}").click()
+            await console.button(f"Close connection {number}").click()
             await console.confirm(number)
             await console.shows("No connection matches")
             assert await reader.read() == b""
@@ -353,7 +353,7 @@ async def test_it_works_under_a_prefix_in_another_program(
                 await expect(console.rows("Nodes")).to_have_count(3)
                 await expect(console.button("Hand over")).to_have_count(0)
                 await console.open("clients")
-                await console.shows("Only a node knows its clients")
+                await console.shows("The client list is available only on a node")
                 await console.open("queues", "mail")
                 await console.shows('{"to": "ada"}')
                 await console.open("try", call="dequeue")

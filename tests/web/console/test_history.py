@@ -28,7 +28,7 @@ async def test_a_step_is_edited_and_the_past_shows_what_it_was(
         await expect(console.dialog.locator("pre")).to_contain_text(HOSTILE)
         await console.fill({"New output": "paid", "Reason": HOSTILE})
         await console.dialog.get_by_role("button").last.click()
-        await expect(console.dialog).to_contain_text("is no JSON")
+        await expect(console.dialog).to_contain_text("is not valid JSON")
         console.excuse("status of 400")
         await looks_right(console, "edit")
         await console.submit({"New output": '"paid by  phone"'})

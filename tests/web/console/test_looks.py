@@ -79,7 +79,7 @@ async def every_page(console: Console, run: str) -> AsyncIterator[None]:
         ([], {}, "Dead letters in"),
         ([], {}, "Show the runs"),
         (["queues"], {}, LONG),
-        (["queues", "mail"], {"tab": "dead"}, "Send back"),
+        (["queues", "mail"], {"tab": "dead"}, "Requeue"),
         (["streams"], {}, LONG),
         (["streams", "orders"], {}, "paid"),
         (["streams", "orders", "groups", "billing"], {}, "web-1"),
@@ -183,7 +183,7 @@ async def test_the_pictures_of_the_documentation(
             sizes[path.name] = path.stat().st_size
 
         await console.open("queues", "mail", tab="dead")
-        await console.shows("Send back")
+        await console.shows("Requeue")
         await page.locator("summary").first.click()
         await console.shows('"template": "receipt"')
         await expect(console.figure("In")).to_contain_text("/s")

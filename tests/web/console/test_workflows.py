@@ -107,7 +107,7 @@ async def test_functions_show_their_triggers_and_schedules(
         await expect(console.figure("State")).to_have_text("completed")
         await console.open("runs", function="@schedule/report")
         await console.rows("Runs").get_by_role("link").click()
-        await console.link("This run keeps the time of a schedule").click()
+        await console.link("This internal run is the timer of a schedule").click()
         await console.button("Resume").click()
         await console.tells("Resumed the schedule")
     finally:

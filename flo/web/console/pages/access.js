@@ -42,18 +42,18 @@ function confirmed(answer, told) {
 const showKey = (made, isTaken) =>
   ask({
     title: `The key ${made.name}`,
-    text: "Copy it now: the cluster keeps only its digest, and cannot show it again.",
+    text: "Copy it now: the cluster stores only its hash and cannot show it again.",
     fields: html`<${Code} label="API key" text=${made.key} />
-      ${isTaken && html`<p>This tab uses it from now on.</p>`}
-      ${made.unconfirmed.length > 0 && html`<${Alert} tone="warning">It exists, but ${late(made)}.<//>`}`,
+      ${isTaken && html`<p>This tab now uses the new key.</p>`}
+      ${made.unconfirmed.length > 0 && html`<${Alert} tone="warning">The key was created, but ${late(made)}.<//>`}`,
   });
 
 const Closing = () =>
   html`<${Alert} tone="warning">
-      With this key the cluster closes: from then on every client needs a key, this console too.
+      Creating this key turns on authentication: every client then needs a key, including this console.
     <//>
     <label class="check">
-      <input type="checkbox" name="keep_open" /> Keep it open until the clients have their keys
+      <input type="checkbox" name="keep_open" /> Keep API keys optional until all clients have one
     </label>`;
 
 const create = ({ keys, required }, access) =>
@@ -80,8 +80,8 @@ const create = ({ keys, required }, access) =>
     run: async ({ name, allow, namespace, expires, keep_open: keepsOpen }) => {
       const isAdmin = allow === "admin" && !namespace;
       if (!required && !keepsOpen && !isAdmin && !keys.some(managesKeys)) {
-        const advice = "create an admin key of all namespaces first, or keep the cluster open";
-        throw new Problem(`no key could manage the others: ${advice}`, { ran: "no" });
+        const advice = "create an admin key for all namespaces first, or keep API keys optional";
+        throw new Problem(`no key would have permission to manage API keys: ${advice}`, { ran: "no" });
       }
       const json = { name, allow, keep_open: Boolean(keepsOpen) };
       const made = await change("POST", "v1/keys", {
@@ -97,11 +97,11 @@ const withdraw = (key, { keys }, access) =>
   ask({
     title: `Revoke the key ${key.name}`,
     text: [
-      "Its connections are closed at once, on all nodes.",
-      key.name === access.key && "This tab uses it, and will ask for another.",
+      "Connections that use this key are closed immediately on all nodes.",
+      key.name === access.key && "This tab uses the key, so you will have to sign in again.",
       managesKeys(key) &&
         keys.filter(managesKeys).length === 1 &&
-        "It is the last key that manages keys: a new one then takes the cluster's secret.",
+        "It is the last key that can manage keys: creating another will require the cluster's secret.",
     ]
       .filter(Boolean)
       .join(" "),
@@ -122,7 +122,7 @@ const setRequired = (required) =>
     run: async () =>
       confirmed(
         await change("PUT", "v1/access", { json: { required } }),
-        required ? "Every client needs a key now." : "The cluster is open now.",
+        required ? "Every client needs a key now." : "The cluster no longer requires API keys.",
       ),
   });
 
@@ -156,7 +156,7 @@ const keyColumns = (listed, access) => [
           ? html`<${Ago} ms=${key.expires_ms} />`
           : html`<span class="muted">never</span>`,
   },
-  { title: "Last use", kind: "tight", cell: (key) => html`<${Ago} ms=${key.used_ms} />` },
+  { title: "Last used", kind: "tight", cell: (key) => html`<${Ago} ms=${key.used_ms} />` },
   {
     kind: "end",
     cell: (key) =>
@@ -210,9 +210,9 @@ function Audit({ route }) {
     const id = (row) => records.indexOf(row);
     return rows.length
       ? html`<${Table} label="Audit" columns=${AUDIT_COLUMNS} rows=${rows} id=${id} />`
-      : html`<${Empty} title=${records.length ? "No match on this page" : "Nothing is recorded"}>
-          The audit has changes of keys, and other actions that need admin permission. It begins with the
-          first key.
+      : html`<${Empty} title=${records.length ? "No match on this page" : "No audit records"}>
+          The audit log records API key changes and other actions that need admin permission.
+          Recording starts when the first key is created.
         <//>`;
   };
   return html`<${Loaded} live=${live}>${draw}<//>
@@ -245,7 +245,7 @@ function Managed({ route, access }) {
     ${
       listed?.required === false &&
       html`<${Alert} tone="warning">
-        <strong>The cluster is open.</strong> Whoever reaches a node may do everything without a key.
+        <strong>The cluster is open.</strong> Anyone who can reach a node has full access without a key.
       <//>`
     }
     <${Card} tools=${tools}>
@@ -272,5 +272,5 @@ export function Access({ route, access }) {
   if (!access) return html`<${Heading} title="Access" />`;
   if (may(access, "admin")) return html`<${Managed} route=${route} access=${access} />`;
   return html`<${Heading} title="Access" />
-    <${Lacking} title="Keys and audit are for admins of all namespaces" access=${access} />`;
+    <${Lacking} title="API keys and the audit log require admin permission in all namespaces" access=${access} />`;
 }

@@ -32,10 +32,10 @@ const brief = (library) =>
 
 const end = ({ id, address }) =>
   ask({
-    title: `End connection ${id}`,
-    text: `The client at ${address} loses the answers that it waits for. It may connect again.`,
+    title: `Close connection ${id}`,
+    text: `The client at ${address} will get no response to its pending requests. It can reconnect.`,
     destroys: String(id),
-    verb: "End it",
+    verb: "Disconnect",
     run: async () => {
       await change("DELETE", path`clients/${String(id)}`);
       return `Closed connection ${id}.`;
@@ -77,10 +77,10 @@ const COLUMNS = [
     cell: (client) =>
       html`<button
         class="danger"
-        aria-label="End connection ${client.id}"
+        aria-label="Close connection ${client.id}"
         onClick=${() => end(client)}
       >
-        End
+        Close
       </button>`,
   },
 ];
@@ -135,10 +135,10 @@ function Connections({ route }) {
 export function Clients({ route, cluster, access }) {
   if (!may(access, "admin")) {
     return html`<${Heading} title="Clients" />
-      <${Lacking} title="The clients are shown to admins of all namespaces" access=${access} />`;
+      <${Lacking} title="Listing clients requires admin permission in all namespaces" access=${access} />`;
   }
   const { hosted, node_id: node } = cluster.data ?? {};
-  const note = hosted && `The connections to node ${node}. Each node has its own.`;
+  const note = hosted && `Showing connections to node ${node} only.`;
   return html`
     <${Heading} title="Clients" note=${note} />
     <${Loaded} live=${cluster}>
@@ -146,8 +146,8 @@ export function Clients({ route, cluster, access }) {
         hosted
           ? html`<${Connections} route=${route} />`
           : html`<${Card}>
-              <${Empty} title="Only a node knows its clients">
-                This console runs in another program. Open the one on the client port of a node.
+              <${Empty} title="The client list is available only on a node">
+                This console is hosted by another program. Open the console on a node's client port.
               <//>
             <//>`}
     <//>

@@ -39,7 +39,7 @@ function removal(seen, row, name, text) {
     verb: "Remove",
     run: async () => {
       const { removed } = await send(seen, { remove: seen.type === "list" ? named : [named] });
-      return removed ? `Removed the ${noun}.` : `The ${noun} was gone already.`;
+      return removed ? `Removed the ${noun}.` : `The ${noun} was already removed.`;
     },
   };
   return html`<button class="danger" onClick=${() => ask(question)}>Remove</button>`;
@@ -54,7 +54,7 @@ const changeField = (seen, row) =>
     run: async (form) => {
       const field = fieldOf("field", bytesIn(row, "field"));
       await send(seen, { set: [{ ...field, ...fieldOf("value", entered(form)) }] });
-      return "The field has the new value.";
+      return "Updated the field.";
     },
   });
 
@@ -75,7 +75,7 @@ const scanned =
 function byScore(read, query) {
   const { min, max } = query;
   if (![min, max].every((bound) => !bound || /^\(?-?(inf|\d+(\.\d+)?)$/.test(bound))) {
-    throw new Problem("Give scores as numbers, such as 10 or -2.5.");
+    throw new Problem("Enter scores as numbers, such as 10 or -2.5.");
   }
   return counted("members")((more) => read({ min, max, ...more }), query);
 }
@@ -108,11 +108,11 @@ export const TYPES = {
       },
     ],
     add: {
-      text: "A field that is there already gets the new value.",
+      text: "If the field already exists, its value is replaced.",
       fields: pairFields,
       run: async (form, seen) => {
         const { added } = await send(seen, { set: [pairIn(form)] });
-        return added ? "Added the field." : "The field has the new value.";
+        return added ? "Added the field." : "Updated the field.";
       },
     },
   },
@@ -154,7 +154,7 @@ export const TYPES = {
       fields: html`<${ValueField} label="Member" />`,
       run: async (form, seen) => {
         const { added } = await send(seen, { add: [fieldOf("member", entered(form))] });
-        return added ? "Added the member." : "The member was there already.";
+        return added ? "Added the member." : "The member already exists.";
       },
     },
   },
@@ -171,13 +171,13 @@ export const TYPES = {
       removeMember(seen),
     ],
     add: {
-      text: "A member that is there already gets the new score.",
+      text: "If the member already exists, its score is replaced.",
       fields: html`<${ValueField} label="Member" />
         <${Field} label="Score" name="score" type="number" step="any" required />`,
       run: async (form, seen) => {
         const member = { ...fieldOf("member", entered(form)), score: Number(form.score) };
         const { added } = await send(seen, { add: [member] });
-        return added ? "Added the member." : "The member has the new score.";
+        return added ? "Added the member." : "Updated the score.";
       },
     },
   },

@@ -160,7 +160,7 @@ export function Docs({ route }) {
   const source = ownKey()
     ? html`<code>GET /openapi.json</code>`
     : html`<a href="openapi.json">openapi.json</a>`;
-  const note = html`What the console uses. For tools: ${source}`;
+  const note = html`The HTTP API behind this console. OpenAPI document: ${source}`;
   return html`
     <${Heading} title="API" note=${note}>
       <${Filter} route=${route} name="filter" label="Find a route" />

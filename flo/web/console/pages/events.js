@@ -49,7 +49,7 @@ export function Events({ route }) {
     if (events.length) {
       return html`<${Table} label="Events" columns=${COLUMNS} rows=${events} id=${(it) => it.id} />`;
     }
-    if (next) return html`<${Empty} title="No match so far">Next searches older events.<//>`;
+    if (next) return html`<${Empty} title="No match so far">Select Next to search older events.<//>`;
     if (name || cursor) return html`<${Empty} title="No event matches" />`;
     return html`<${Empty} title="No events yet">Events start, wake and cancel runs.<//>`;
   };

@@ -45,7 +45,7 @@ const limits = (row) => [
   ...row.cancel_on.map(
     ({ event, field }) =>
       html`cancelled by <code>${shown(event)}</code>
-        ${field && html` with its <code>${shown(field)}</code>`}`,
+        ${field && html` with the same <code>${shown(field)}</code>`}`,
   ),
 ];
 

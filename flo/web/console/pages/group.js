@@ -36,8 +36,8 @@ const claim = (info, id) =>
   ask({
     title: id ? `Claim record ${id}` : "Claim idle records",
     text: id
-      ? "It becomes pending with another consumer."
-      : `Up to ${count(SEARCHED)} records become pending with another consumer.`,
+      ? "The record is reassigned to another consumer."
+      : `Up to ${count(SEARCHED)} records are reassigned to another consumer.`,
     fields: html`<${Field} label="Consumer" name="consumer" list="consumers" required />
       <datalist id="consumers">
         ${info.consumers.map(({ consumer }) => html`<option value=${consumer} />`)}
@@ -53,7 +53,7 @@ const claim = (info, id) =>
 
 async function sendBack(info, json) {
   const { asked } = await write("POST", `${pathOf(info)}/requeue`, { json });
-  return `Sent ${plural(asked, "dead letter")} back.`;
+  return `Requeued ${plural(asked, "dead letter")}.`;
 }
 
 function Pending({ route, info }) {
@@ -127,7 +127,7 @@ function Members({ route, info }) {
         />`
         : html`<${Empty} title=${info.consumers.length ? "No member matches" : "No members"} />`
     }
-    ${info.more_consumers && !next && html`<p class="foot">The group has further members.</p>`}
+    ${info.more_consumers && !next && html`<p class="foot">The group has more members than are shown.</p>`}
     <${Pager} route=${route} next=${next} />
   `;
 }
@@ -146,8 +146,8 @@ function Dead({ route, info }) {
     [cursor, filter],
   );
   const action = ({ id }) =>
-    html`<${Action} aria-label="Send back ${id}" run=${() => sendBack(info, { ids: [id] })}>
-      Send back
+    html`<${Action} aria-label="Requeue ${id}" run=${() => sendBack(info, { ids: [id] })}>
+      Requeue
     <//>`;
   return html`
     <${Loaded} live=${live}>
@@ -184,7 +184,7 @@ export function Group({ route, stream, group }) {
     ${
       tab === "dead" &&
       info?.dead > 0 &&
-      html`<${Action} run=${() => sendBack(info, { all: true })}>Send all back<//>`
+      html`<${Action} run=${() => sendBack(info, { all: true })}>Requeue all<//>`
     }
   `;
   const above = [
@@ -203,14 +203,14 @@ export function Group({ route, stream, group }) {
                   Dead: html`<${Count} of=${info.dead} tone="critical" />`,
                   Members: `${count(info.consumers.length)}${info.more_consumers ? "+" : ""}`,
                   Mode: info.mode.replace("_", " "),
-                  "Time to acknowledge": info.ack_timeout_ms ? span(info.ack_timeout_ms) : "any",
+                  "Ack timeout": info.ack_timeout_ms ? span(info.ack_timeout_ms) : "none",
                 }}
               />
               <${Card} tools=${tools}>
                 <${Part} route=${route} info=${info} />
               <//>`
           : html`<${Card}>
-              <${Empty} title="There is no such group">It begins when its first consumer reads.<//>
+              <${Empty} title="There is no such group">A group is created when its first consumer reads.<//>
             <//>`}
     <//>
   `;

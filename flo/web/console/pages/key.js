@@ -61,7 +61,7 @@ async function overSeen(seen, method, route, { query, body } = {}) {
     if (error.status !== 412) throw error;
     const text =
       `Nothing was changed: the key is no longer at version ${seen.version}. ` +
-      "Close this to see what it is now.";
+      "Close this dialog to see its current value.";
     throw new Problem(text, error);
   }
 }
@@ -72,13 +72,13 @@ const timeLeft = ({ ttl }) => (ttl === null ? "" : `${Math.max(Math.ceil(ttl / 1
 const edit = (seen) =>
   ask({
     title: `Change ${shown(seen.key)}`,
-    text: `It is stored only if the key is still at version ${seen.version}.`,
+    text: `The value is stored only if the key is still at version ${seen.version}.`,
     fields: html`<${ValueField} label="Value" initial=${bytesIn(seen, "value")} />
       <${TimeField}
         label="Time to live"
         name="ttl"
         initial=${timeLeft(seen)}
-        placeholder="for ever"
+        placeholder="no expiry"
       />`,
     verb: "Store",
     run: async (form) => {
@@ -110,7 +110,7 @@ const expire = (seen) =>
       label="Time to live"
       name="ttl"
       initial=${timeLeft(seen)}
-      placeholder="for ever"
+      placeholder="no expiry"
     />`,
     verb: "Set",
     run: async ({ ttl }) => {
@@ -126,8 +126,8 @@ const remove = (seen) =>
   ask({
     title: `Delete ${shown(seen.key)}`,
     text: seen.type
-      ? `The ${TYPES[seen.type].name} is deleted with all that it holds.`
-      : `It is deleted only if it is still at version ${seen.version}.`,
+      ? `The ${TYPES[seen.type].name} is deleted with all its contents.`
+      : `The key is deleted only if it is still at version ${seen.version}.`,
     destroys: seen.key,
     verb: "Delete",
     run: async () => {
@@ -176,7 +176,7 @@ function Versions({ route, versions }) {
             </pre>
             ${
               bytes.length > COMPARED_BYTES &&
-              html`<span class="muted">Only the first ${size(COMPARED_BYTES)}.</span>`
+              html`<span class="muted">Only the first ${size(COMPARED_BYTES)} are compared.</span>`
             }
           </div>`;
         })}
@@ -186,7 +186,7 @@ function Versions({ route, versions }) {
 }
 
 function Found({ route, seen }) {
-  const life = { "Time to live": seen.ttl === null ? "for ever" : span(seen.ttl) };
+  const life = { "Time to live": seen.ttl === null ? "no expiry" : span(seen.ttl) };
   if (seen.type) {
     const { name, title } = TYPES[seen.type];
     const isThere = async (get) => (await load(get, seen.key, seen.database))?.type === seen.type;
@@ -226,7 +226,7 @@ export function Key({ route, name, database }) {
         seen
           ? html`<${Found} route=${route} seen=${seen} />`
           : html`<${Card}>
-              <${Empty} title="There is no such key">It may have expired, or was deleted.<//>
+              <${Empty} title="There is no such key">It may have expired or been deleted.<//>
             <//>`}
     <//>
   `;

@@ -35,7 +35,7 @@ const create = (database) =>
     title: database ? `New string in database ${database}` : "New key",
     fields: html`<${Field} label="Key" name="key" required />
       <${ValueField} label="Value" />
-      <${TimeField} label="Time to live" name="ttl" placeholder="for ever" />`,
+      <${TimeField} label="Time to live" name="ttl" placeholder="no expiry" />`,
     verb: "Create",
     run: async (form) => {
       const { name, query } = placeOf(form.key, database);

@@ -72,11 +72,11 @@ const reportOf = (status, node) =>
 const isUp = (node) => node.self || node.connected;
 
 function troubleOf(replica) {
-  if (!replica.up) return ["critical", "away"];
+  if (!replica.up) return ["critical", "unreachable"];
   if (replica.broken) return ["critical", "stopped"];
   if (replica.disk_full) return ["critical", "disk full"];
   if (replica.learning && replica.voter) return ["warning", `being repaired${copied(replica)}`];
-  if (replica.takes_part === false) return ["warning", "no vote"];
+  if (replica.takes_part === false) return ["warning", "not voting"];
   return null;
 }
 
@@ -88,7 +88,7 @@ function planFor(replica) {
   if (replica.learning) return `being copied${copied(replica)}`;
   if (replica.comes) return "planned";
   if (replica.goes) return "leaving";
-  return !replica.voter && "copy without a vote";
+  return !replica.voter && "non-voting replica";
 }
 
 const SEVERITIES = ["critical", "warning", "advisory"];
@@ -185,8 +185,8 @@ const handOver = (node) =>
   ask({
     title: `Hand over the leadership of node ${node}`,
     text:
-      "Other nodes take over the partitions that it leads. They come back after about a minute, " +
-      `unless the node stops. To keep them away for longer, run: flo cluster drain ${node}`,
+      "Other nodes take over the partitions that this node leads. Leadership returns after about a minute, " +
+      `unless the node stops. To prevent that, run: flo cluster drain ${node}`,
     verb: "Hand over",
     run: async () => {
       const { still_led: kept } = await change("POST", "v1/cluster/hand-over");
@@ -211,7 +211,7 @@ function Nodes({ status, partitions, access }) {
     isUp(node)
       ? html`<${Badge} tone="good">up<//>`
       : html`<${Badge} tone="critical">
-          ${node.silent_s == null ? "never heard" : `away ${span(Math.ceil(node.silent_s) * 1000)}`}
+          ${node.silent_s == null ? "never seen" : `unreachable ${span(Math.ceil(node.silent_s) * 1000)}`}
         <//>`;
   const state = (node) =>
     node.state in STATES
@@ -236,7 +236,7 @@ function Nodes({ status, partitions, access }) {
     {
       title: "Node",
       cell: ({ id, self }) =>
-        html`<span class="name">${id}</span> ${self && html`<span class="muted">this one</span>`}`,
+        html`<span class="name">${id}</span> ${self && html`<span class="muted">this node</span>`}`,
     },
     { title: "State", kind: "tight", cell: state },
     { title: "Address", kind: "tight mono", cell: (node) => node.client_address ?? NOTHING },
@@ -311,7 +311,7 @@ function Partitions({ route, partitions }) {
       " ",
     ),
   );
-  const filter = html`<${Filter} route=${route} name="filter" label="Filter: leader 2, away" />`;
+  const filter = html`<${Filter} route=${route} name="filter" label="Filter: leader 2, unreachable" />`;
   return html`<${Card} title="Partitions" tools=${filter}>
     ${
       rows.length

@@ -56,7 +56,7 @@ const enqueue = (queue) =>
 const purge = (queue) =>
   ask({
     title: `Purge ${shown(queue)}`,
-    text: "All ready, delayed and leased messages are deleted permanently. Dead letters stay.",
+    text: "All ready, delayed and leased messages are deleted permanently. Dead letters are kept.",
     destroys: queue,
     verb: "Purge",
     run: async () => {
@@ -68,7 +68,7 @@ const purge = (queue) =>
 const deleteDead = (queue) =>
   ask({
     title: `Delete the dead letters of ${shown(queue)}`,
-    text: "They are deleted permanently. Other messages stay.",
+    text: "The dead letters are deleted permanently. Other messages are kept.",
     destroys: queue,
     verb: "Delete",
     run: async () => {
@@ -79,7 +79,7 @@ const deleteDead = (queue) =>
 
 async function sendBack(queue, json) {
   const { asked } = await write("POST", path`queues/${queue}/requeue`, { json });
-  return `Sent ${plural(asked, "dead letter")} back.`;
+  return `Requeued ${plural(asked, "dead letter")}.`;
 }
 
 /** Messages per second that arrive, and that leave for good or as dead letters. */
@@ -148,7 +148,7 @@ function List({ route }) {
             : prefix || cursor
               ? html`<${Empty} title="No queue matches" />`
               : html`<${Empty} title="No queues yet" command=${example("enqueue")}>
-                  A queue begins with its first message.
+                  A queue is created by its first message.
                 <//>`}
       <//>
       <${Pager} route=${route} next=${live.data?.cursor} />
@@ -181,8 +181,8 @@ function Messages({ route, queue, tab, data: { info, messages } }) {
     isDead && {
       kind: "end",
       cell: ({ seq }) =>
-        html`<${Action} aria-label="Send back ${seq}" run=${() => sendBack(queue, { seqs: [seq] })}>
-          Send back
+        html`<${Action} aria-label="Requeue ${seq}" run=${() => sendBack(queue, { seqs: [seq] })}>
+          Requeue
         <//>`,
     },
   ];
@@ -199,7 +199,7 @@ function Messages({ route, queue, tab, data: { info, messages } }) {
       messages.length > 0 &&
       total > messages.length &&
       html`<p class="foot">
-        Only the first ${count(messages.length)} of ${count(total)} can be looked at.
+        Only the first ${count(messages.length)} of ${count(total)} can be shown.
       </p>`
     }
     <${Pager} route=${route} next=${next} />
@@ -230,7 +230,7 @@ function Queue({ route, queue }) {
     ${
       tab === "dead" &&
       info?.dead > 0 &&
-      html`<${Action} run=${() => sendBack(queue, { all: true })}>Send all back<//>
+      html`<${Action} run=${() => sendBack(queue, { all: true })}>Requeue all<//>
       <button class="danger" onClick=${() => deleteDead(queue)}>Delete all</button>`
     }
   `;
@@ -270,7 +270,7 @@ function Queue({ route, queue }) {
                 />
               <//>`
           : html`<${Card}>
-              <${Empty} title="There is no such queue">It begins with its first message.<//>
+              <${Empty} title="There is no such queue">A queue is created by its first message.<//>
             <//>`}
     <//>
   `;

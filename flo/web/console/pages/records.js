@@ -27,7 +27,7 @@ function startOf(typed = "") {
   const ms = new Date(`${day}T${time}`).getTime();
   if (day && ms >= 0) return String(ms);
   throw new Problem(
-    `Give an id, as 1700000000000-0, or a time, as ${date(Date.now()).slice(0, -3)}.`,
+    `Enter an id such as 1700000000000-0, or a time such as ${date(Date.now()).slice(0, -3)}.`,
   );
 }
 
@@ -138,7 +138,7 @@ function Followed({ route, info }) {
   return html`
     <p class="foot">
       <${Badge} tone=${open ? "good" : "warning"}>${open ? "following" : "connecting"}<//>${" "}
-      The newest record comes first, and the last ${KEPT_LIVE} stay.
+      Showing up to ${KEPT_LIVE} records, newest first.
     </p>
     ${
       found.length > 0 &&

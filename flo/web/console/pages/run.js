@@ -49,25 +49,25 @@ export const State = ({ run: { state, paused, blocked } }) =>
 
 async function order(run, verb, query, done) {
   const { changed } = await write("POST", path`runs/${run.id}/${verb}`, { query });
-  return changed ? done : "Nothing was changed: the run is in another state by now.";
+  return changed ? done : "Nothing was changed: the run is now in a different state.";
 }
 
 function again(run, from) {
   const isComplete = run.state === "completed";
   ask({
     title: `Run ${shown(run.function)} again`,
-    text: "Steps that succeeded stay, except from the given one on: those are repeated.",
+    text: "Successful steps keep their results. If you enter a step, it and all later steps run again.",
     fields: html`<${Field}
       label="From step"
       name="from"
       type="number"
       min="0"
       initial=${from ?? (isComplete ? "0" : "")}
-      placeholder=${isComplete ? "" : "where it has stopped"}
+      placeholder=${isComplete ? "" : "where the run stopped"}
       required=${isComplete}
     />`,
     verb: "Run again",
-    run: (form) => order(run, "retry", { from_step: form.from }, "It runs again."),
+    run: (form) => order(run, "retry", { from_step: form.from }, "Retrying the run."),
   });
 }
 
@@ -86,7 +86,7 @@ const isListening = ({ kind, status }) => kind === "receive" && status === "open
 const send = (run) =>
   ask({
     title: "Send a message",
-    text: "The run keeps it until it receives one of this name.",
+    text: "The message is buffered until the run waits for a message with this name.",
     fields: html`<${Field}
         label="Name"
         name="name"
@@ -117,8 +117,8 @@ function Accept({ run }) {
     ask({
       title: `Accept the stored step ${named}`,
       text: record.id.startsWith("@mismatch/differs/")
-        ? "The code gets the stored result, although it asks for another step or other arguments."
-        : "The run goes on without this step, and without the stored steps after it.",
+        ? "The code gets the stored result, even though it now calls a different step or passes different arguments."
+        : "The run continues without this step, and without the stored steps after it.",
       fields: html`<${Field} label="Reason" name="reason" maxlength="250" required />`,
       verb: "Accept",
       run: async ({ reason }) => {
@@ -202,7 +202,7 @@ const Details = ({ route, run, history, at }) => html`
       Started: html`<${Ago} ms=${run.created_ms} />`,
       Took: run.ended_ms ? span(run.ended_ms - run.created_ms) : NOTHING,
       Steps: count(run.step_count),
-      "Taken by a worker": `${count(run.attempt)}×`,
+      "Picked up by a worker": `${count(run.attempt)}×`,
       Priority: run.priority,
     }}
   />
@@ -248,14 +248,14 @@ export function Run({ route, id }) {
       ${run.key && ` · key ${shown(run.key)}`}
       ${run.worker && ` · worker ${shown(run.worker)}`}
       ${run.labels.length > 0 && ` · needs ${shown(run.labels.join(", "))}`}
-      ${run.parent && html` · <a href=${href(["runs", run.parent])}>its caller</a>`}
+      ${run.parent && html` · <a href=${href(["runs", run.parent])}>parent run</a>`}
       ${alike && html` · <a href=${href(["runs"], alike)}>failed runs of this function</a>`}
-      ${workflow && html` · <a href=${href(["workflows", workflow, "runs", id])}>its path</a>`}`;
+      ${workflow && html` · <a href=${href(["workflows", workflow, "runs", id])}>workflow view</a>`}`;
   return html`
     <${Heading} title=${run?.function ?? id} above=${[["Runs", ["runs"]]]} note=${note}>
       ${
         run?.function.startsWith("@schedule/")
-          ? html`<a href=${href(["schedules"])}>This run keeps the time of a schedule</a>`
+          ? html`<a href=${href(["schedules"])}>This internal run is the timer of a schedule</a>`
           : run && !past && html`<${Actions} run=${run} />`
       }
     <//>
@@ -264,7 +264,7 @@ export function Run({ route, id }) {
         run
           ? html`<${Details} route=${route} run=${past ?? run} history=${history} at=${at} />`
           : html`<${Card}>
-              <${Empty} title="There is no such run">Finished runs are deleted after a time.<//>
+              <${Empty} title="There is no such run">Finished runs are deleted after their retention period.<//>
             <//>`}
     <//>
   `;

@@ -66,7 +66,7 @@ async function carryOut(order, pages, total, { signal, report }) {
       show();
     }
   } catch (error) {
-    throw changed ? new Problem(`${told()} Then it stopped: ${error.message}`, error) : error;
+    throw changed ? new Problem(`${told()} Stopped after an error: ${error.message}`, error) : error;
   } finally {
     refresh();
   }
@@ -89,7 +89,7 @@ const fitting = (order, runs) =>
 function askForSelected(order, { route, selected, clear }) {
   const runs = fitting(order, selected);
   const others = selected.length - runs.length;
-  const left = `This leaves out ${count(others)} of the ${count(selected.length)} selected runs.`;
+  const left = `This skips ${count(others)} of the ${count(selected.length)} selected runs.`;
   const names = new Set(runs.map((run) => run.function));
   ask({
     title: `${order.verb} the selected runs`,
@@ -144,7 +144,7 @@ function askForMatching(order, route) {
     // Runs that start after the count are not what the user has agreed to.
     const query = { ...filter, until: runs[0] && runs[0].created_ms + 1 };
     const { total, skipped } = runs.length ? await dryRun(order, query, task) : {};
-    const why = order === RETRY ? "their callers start them anew" : "they are ending already";
+    const why = order === RETRY ? "child runs are restarted by their parents" : "they are already finishing";
     const left = skipped > 0 && html`<p>This skips ${plural(skipped, "matching run")}: ${why}.</p>`;
     if (!total) return { text: `There is no run to ${order.route}.`, fields: html`${scope}${left}` };
     return {

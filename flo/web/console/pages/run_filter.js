@@ -26,7 +26,7 @@ function labelsOf(text) {
   const pairs = text.split(",").filter((pair) => pair.trim());
   const entries = pairs.map((pair) => {
     const [, name, value] = /^\s*([^=]+?)\s*=\s*(.+?)\s*$/s.exec(pair) ?? [];
-    if (!name) throw new Problem("Give labels as `name=value`, such as `gpu=true, zone=eu`.");
+    if (!name) throw new Problem("Enter labels as `name=value`, such as `gpu=true, zone=eu`.");
     try {
       JSON.parse(value);
       return `${JSON.stringify(name)}:${value}`;
@@ -74,7 +74,7 @@ function choosePeriod({ since, until }) {
     run: (form) => {
       const from = form.since ? Date.parse(form.since) : null;
       const to = form.until ? Date.parse(form.until) : null;
-      if (to && from >= to) throw new Problem("Give a period that ends after it begins.", { ran: "no" });
+      if (to && from >= to) throw new Problem("The end time must be after the start time.", { ran: "no" });
       vary({ since: from, until: to, cursor: null });
     },
   });
@@ -107,8 +107,8 @@ export function Filters({ route, functions }) {
     <${Choice} route=${route} name="function" label="Function" options=${names} />
     <${Choice} route=${route} name="state" label="State" options=${states} />
     <${Period} query=${route.query} />
-    <${Filter} route=${route} name="key" label="Whole key" />
+    <${Filter} route=${route} name="key" label="Exact key" />
     <${Filter} route=${route} name="label" label="Label=value" />
-    <${Filter} route=${route} name="id" label="Id of a run" />
+    <${Filter} route=${route} name="id" label="Run id" />
   </div>`;
 }

@@ -125,12 +125,12 @@ export const editedSteps = ({ notes }) =>
 export function edit(run, step) {
   const bytes = bytesIn(step, "output");
   const text = step.status === "done" ? readable(bytes) : null;
-  const next = run.ended_ms ? "is retried" : run.paused ? "is resumed" : "goes on";
+  const next = run.ended_ms ? "is retried" : run.paused ? "is resumed" : "continues";
   const now =
     step.status !== "open" &&
     bytes.length > 0 &&
     html`<div class="field">
-      <span>${step.status === "done" ? "Its output now" : "Its error now"}</span>
+      <span>${step.status === "done" ? "Current output" : "Current error"}</span>
       <pre class="former" tabindex="0">${written(bytes.subarray(0, FORMER_SHOWN), "JSON")}${
         bytes.length > FORMER_SHOWN && "…"
       }</pre>
@@ -138,7 +138,7 @@ export function edit(run, step) {
   ask({
     title: `Edit the output of ${shown(step.name || step.kind)}`,
     text: `The step counts as a success, and the code gets this value when the run ${next}.
-      Later steps keep their results. The history keeps what is replaced.`,
+      Later steps keep their results. The previous result stays in the history.`,
     fields: html`${now}
       <${Field}
         label="New output as JSON"

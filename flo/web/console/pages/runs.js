@@ -198,7 +198,7 @@ function List({ route }) {
         <${Table} label="Runs" columns=${columnsOf(rows, box)} rows=${rows} id=${(run) => run.id} />`;
     }
     if (isRunId(wanted)) {
-      return html`<${Empty} title="It is not on this page">
+      return html`<${Empty} title="The run is not on this page">
         <a href=${href(["runs", wanted])}>Open run ${wanted}</a>
       <//>`;
     }

@@ -39,7 +39,7 @@ export const Rule = ({ of: { cron, interval_ms: interval, timezone } }) =>
 
 async function order({ function: name }, verb, done) {
   const { changed } = await write("POST", path`schedules/${name}/${verb}`);
-  return changed ? done : "Nothing was changed: it already had this state.";
+  return changed ? done : "Nothing was changed: the schedule was already in this state.";
 }
 
 async function runNow({ function: name }) {

@@ -12,7 +12,7 @@ export function SignIn({ refusal }) {
   const submit = async (event) => {
     event.preventDefault();
     const key = form.current.elements.key.value.trim();
-    if (!/^[!-~]+$/.test(key)) return setError("this is no API key: paste all of it, from `flo_` on");
+    if (!/^[!-~]+$/.test(key)) return setError("invalid API key: paste the whole key, including `flo_`");
     try {
       await request("GET", "v1/access", { key });
       signIn(key);
@@ -20,7 +20,7 @@ export function SignIn({ refusal }) {
       setError(problem.message);
     }
   };
-  const note = html`This cluster needs an API key. <code>flo key create</code> makes one.`;
+  const note = html`This cluster needs an API key. Create one with <code>flo key create</code>.`;
   return html`<main class="sign-in stack">
     <${Heading} title="Sign in to Flo" note=${note} />
     <${Card}>

@@ -76,7 +76,7 @@ function List({ route }) {
             : prefix || cursor
               ? html`<${Empty} title="No stream matches" />`
               : html`<${Empty} title="No streams yet" command=${example("append")}>
-                  A stream begins with its first record.
+                  A stream is created by its first record.
                 <//>`}
       <//>
       <${Pager} route=${route} next=${live.data?.cursor} />
@@ -87,7 +87,7 @@ function List({ route }) {
 function Groups({ route, stream, groups }) {
   if (!groups.length) {
     return html`<${Card} title="Groups">
-      <p class="foot">None yet. A group begins when its first consumer reads.</p>
+      <p class="foot">None yet. A group is created when its first consumer reads.</p>
     <//>`;
   }
   const { rows, next } = pageOf(route, groups, ({ group }) => group, {
@@ -158,7 +158,7 @@ function Stream({ route, stream }) {
               <${Groups} route=${route} stream=${stream} groups=${info.groups} />
               <${Records} route=${route} info=${info} />`
           : html`<${Card}>
-              <${Empty} title="There is no such stream">It begins with its first record.<//>
+              <${Empty} title="There is no such stream">A stream is created by its first record.<//>
             <//>`}
     <//>
   `;

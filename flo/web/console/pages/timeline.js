@@ -30,7 +30,7 @@ function meaningOf({ id, kind, name, status, output }) {
   if (kind === "try") return { kind: "attempt", status: "failed" };
   if (LIMITED_WAITS.includes(kind) && status === "elapsed") return { status: "timed out" };
   if (id.startsWith("@compensate/")) {
-    const about = "It runs only in a rollback, and then has a row of its own.";
+    const about = "This compensation runs only during a rollback, and then appears as a separate step.";
     const undo = name.replace(/^compensate /, "");
     return { kind: "compensation", name: undo, status: "registered", about };
   }
@@ -120,7 +120,7 @@ function Row({ row, from, to, isEdited, Actions, run }) {
         html`<div class="inside">
         <p class="muted">
           <${Times} row=${row} />
-          ${isMatch && step.output && html` It must have <code>${shown(step.output)}</code>.`}
+          ${isMatch && step.output && html` The event must match <code>${shown(step.output)}</code>.`}
           ${child && html` It calls <a href=${href(["runs", child])}>${child}</a>. ${detail}`}
         </p>
         ${

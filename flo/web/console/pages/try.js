@@ -27,7 +27,7 @@ async function send({ method, target, body }) {
     const bytes = new Uint8Array(await response.arrayBuffer());
     return { response, bytes, ms: performance.now() - began };
   } catch {
-    throw new Problem("The node does not answer.", { ran: method === "GET" ? "no" : "unknown" });
+    throw new Problem("The node is not responding.", { ran: method === "GET" ? "no" : "unknown" });
   }
 }
 
@@ -84,7 +84,7 @@ function Call({ route, call, address }) {
               <${Code} label="Snippet" text=${snippet.text} />
               <div class="actions">
                 <${Action} class="solid" run=${run}>Run<//>
-                <span class="muted">It acts on the real data of this cluster.</span>
+                <span class="muted">The request runs against this cluster's real data.</span>
               </div>`
         }
       </div>

@@ -30,7 +30,7 @@ export const Status = ({ of }) =>
 const signal = (run) =>
   ask({
     title: "Send a signal",
-    text: "The run keeps it until a step waits for one of this type.",
+    text: "The signal is buffered until a step waits for a signal of this type.",
     fields: html`<${Field} label="Type" name="type" initial=${run.signal ?? ""} required />
       <${Field} label="Payload as JSON" name="payload" lines="4" placeholder="none" />`,
     verb: "Send",
@@ -75,7 +75,7 @@ function History({ route, events }) {
       rows.length
         ? html`<${Table} label="History" columns=${COLUMNS} rows=${rows}
             id=${(row) => row.number} />`
-        : html`<${Empty} title=${events.length ? "No event matches" : "It has not begun"} />`
+        : html`<${Empty} title=${events.length ? "No event matches" : "The run has not started"} />`
     }
     <${Pager} route=${route} next=${next} />
   <//>`;
@@ -166,7 +166,7 @@ export function WorkflowRun({ route, name, id }) {
         data
           ? html`<${Details} route=${route} ...${data} />`
           : html`<${Card}>
-              <${Empty} title="There is no such run">Finished runs are deleted after a time.<//>
+              <${Empty} title="There is no such run">Finished runs are deleted after their retention period.<//>
             <//>`}
     <//>
   `;

@@ -95,7 +95,7 @@ function RunList({ route, name }) {
     if (runs.length) {
       return html`<${Table} label="Runs" columns=${columns} rows=${runs} id=${({ run }) => run} />`;
     }
-    if (next) return html`<${Empty} title="None so far">Next searches older runs.<//>`;
+    if (next) return html`<${Empty} title="None so far">Select Next to search older runs.<//>`;
     return html`<${Empty} title=${status || search ? "No run matches" : "No runs"} />`;
   };
   const tools = html`
@@ -158,7 +158,7 @@ const Definition = ({ route, row, program, source, schedules }) => html`
       Version: shown(row.version),
       Deployed: html`<${Ago} ms=${row.deployed_ms} />`,
       Steps: count(Object.keys(program.steps).length),
-      ...(program.trigger && { "Follows the stream": shown(program.trigger.stream) }),
+      ...(program.trigger && { "Triggered by stream": shown(program.trigger.stream) }),
     }}
   />
   ${
