@@ -34,7 +34,7 @@ def main() -> None:
     \b
     A first look, a few minutes:
       python -m bench run
-    Everything there is, with files to keep and to compare:
+    All operations, saving the results for comparison:
       python -m bench run --operations all --json new.json --plot new.svg
       python -m bench compare old.json new.json
     """

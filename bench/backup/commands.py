@@ -119,4 +119,4 @@ class Command:
     def _failure(self) -> RuntimeError:
         told = self.warnings() or self._output.read_text()[-_TOLD_CHARACTERS:].strip()
         code = self._process.returncode
-        return RuntimeError(f"flo {' '.join(self._words)} ended with code {code}: {told}")
+        return RuntimeError(f"flo {' '.join(self._words)} exited with code {code}: {told}")

@@ -75,7 +75,7 @@ class _AlternatingWindows:
         self._windows.append(("quiet", watch.end()))
 
     async def create(self, number: int) -> None:
-        self._tables.progress.doing(f"puts during create {number} of {self._plan.repetitions}")
+        self._tables.progress.doing(f"puts during backup {number} of {self._plan.repetitions}")
         folder = self._cluster.directory / f"created-{number}"
         with Command(self._cluster, "backup", "create", folder) as command:
             self._note("create", await command.until_end(), command)
@@ -84,9 +84,11 @@ class _AlternatingWindows:
     async def follow(self) -> None:
         folder, lines = self._cluster.directory / "followed", 1 + self._plan.cuts
         with Command(self._cluster, "backup", "follow", folder, "--every", "1s") as command:
-            self._tables.progress.doing("puts during the first set of follow")
+            self._tables.progress.doing("puts during the initial backup of `backup follow`")
             self._note("first set", await command.until_lines(1), command)
-            self._tables.progress.doing(f"puts during {self._plan.cuts} restore points of follow")
+            self._tables.progress.doing(
+                f"puts during {self._plan.cuts} restore points of `backup follow`"
+            )
             self._note("follow", await command.until_lines(lines), command)
             self._follow_cuts = command.cuts()[:lines]
 

@@ -15,7 +15,7 @@ from bench.chaos.member_faults import MEMBER_FAULTS
 from bench.chaos.proxy import LinkDelay
 
 _NEED_SHIM = ("full-disk", "power", "lasting-disks")
-_NO_SHIM = "it needs a C compiler (gcc or cc)"
+_NO_SHIM = "this fault group needs a C compiler (gcc or cc)"
 
 
 def _late(draw: TargetPicker, delay_s: float) -> LinkDelay:
@@ -74,7 +74,7 @@ def possible(groups: Iterable[str], shim: Path | None) -> tuple[tuple[str, ...],
     """The kinds of these groups that this machine can have, and why it cannot have the others."""
     wanted = dict.fromkeys(groups)
     if unknown := [group for group in wanted if group not in GROUPS]:
-        raise ValueError(f"there are no faults {unknown[0]!r}: choose from {', '.join(GROUPS)}")
+        raise ValueError(f"unknown fault group {unknown[0]!r}: choose from {', '.join(GROUPS)}")
     left_out = {group: _NO_SHIM for group in wanted if group in _NEED_SHIM and shim is None}
     chosen = [group for group in GROUPS if group in wanted and group not in left_out]
     return tuple(name for group in chosen for name in GROUPS[group]), left_out

@@ -23,7 +23,9 @@ class SingleNodeConnector(TcpConnector):
 
     async def connect(self, endpoint: Endpoint, on_lost: LostCallback) -> Channel:
         if endpoint != self._endpoint:
-            raise ConnectionRefusedError(ECONNREFUSED, "this client reaches another node alone")
+            raise ConnectionRefusedError(
+                ECONNREFUSED, "this test client is pinned to a different node"
+            )
         return await super().connect(endpoint, on_lost)
 
 

@@ -215,7 +215,7 @@ class ChaosCluster(LocalCluster):
         self.signal(node, signal.SIGTERM)
         with suppress(subprocess.TimeoutExpired):
             self.processes[node].wait(PATIENCE_S)
-        assert not self.is_running(node), self.with_log(node, "does not end on SIGTERM")
+        assert not self.is_running(node), self.with_log(node, "did not exit on SIGTERM")
         self.kill(node)
         return self.processes[node].returncode
 
@@ -251,7 +251,7 @@ class ChaosCluster(LocalCluster):
         for node in sorted(self._awake):
             code = self.processes[node].poll()
             if code is not None and node in self._awake:
-                raise AssertionError(self.with_log(node, f"has ended by itself with code {code}"))
+                raise AssertionError(self.with_log(node, f"exited unexpectedly with code {code}"))
 
     def with_log(self, node: int, trouble: str) -> str:
         log = self._log(node)
@@ -281,7 +281,7 @@ class ChaosCluster(LocalCluster):
             # An attempt that was answered with a time-out may have had its effect.
             if node not in [each["id"] for each in (await inspection.status_of(port))["nodes"]]:
                 return
-            assert time.monotonic() < deadline, f"node {node} is not removed: {refusal}"
+            assert time.monotonic() < deadline, f"could not remove node {node}: {refusal}"
             await asyncio.sleep(_POLL_S)
 
     async def settle(self) -> None:
@@ -309,7 +309,7 @@ class ChaosCluster(LocalCluster):
             try:
                 statuses[node] = await inspection.status_of(self.client_ports[node])
             except (OSError, RuntimeError) as error:
-                return f"node {node} does not answer: {error}"
+                return f"node {node} is not responding: {error}"
         return inspection.unsettled(statuses)
 
     async def _see_off(self, node: int) -> None:
@@ -317,10 +317,14 @@ class ChaosCluster(LocalCluster):
             await asyncio.to_thread(self.start, node)  # Its directory does not know of the removal.
         deadline = time.monotonic() + PATIENCE_S
         while self.is_running(node):
-            assert time.monotonic() < deadline, self.with_log(node, "is removed, but does not end")
+            assert time.monotonic() < deadline, self.with_log(
+                node, "was removed from the cluster but did not exit"
+            )
             await asyncio.sleep(_POLL_S)
         code = self.forget(node)
-        assert code == _EXIT_REMOVED, self.with_log(node, f"is removed, but ended with {code}")
+        assert code == _EXIT_REMOVED, self.with_log(
+            node, f"exited with error code {code} after its removal"
+        )
         self._leaving.remove(node)
         await self.network.forget(node, keeps_entrance=node in self._founders)
         self.disks.pop(node, None)
@@ -360,7 +364,7 @@ class ChaosCluster(LocalCluster):
         nodes = f"{len(self.peer_ports)} nodes, {len(ports)} of them members at the end"
         return [
             Check("cluster", "The replicas of each partition hold the same bytes.", equal),
-            Check("cluster", "No node has ended by itself or logged a traceback.", nodes),
+            Check("cluster", "No node exited unexpectedly or logged a traceback.", nodes),
         ]
 
     async def describe(self) -> str:
@@ -370,7 +374,7 @@ class ChaosCluster(LocalCluster):
             try:
                 status = await inspection.status_of(port)
             except (OSError, RuntimeError) as error:
-                lines.append(f"node {node} does not answer: {error!r}")
+                lines.append(f"node {node} is not responding: {error!r}")
             else:
                 lines += [f"node {node}: {row}" for row in (status["plan"], *status["partitions"])]
         lines += [f"link {a} to {b}: {link}" for (a, b), link in self.network.peer_links.items()]

@@ -128,13 +128,13 @@ def _check_together(settings: Settings, options: Options) -> None:
         _check_known("--plant", options.plant, DEFECTS)
     if options.hurt is None and "client.host" in settings.flags:
         raise click.UsageError(
-            "flo chaos starts a cluster of its own, so leave --host out. To hurt the cluster at"
-            " that address, add --hurt with a file that allows it: see docs/reference/chaos.md"
+            "flo chaos starts its own cluster, so omit --host. To inject faults into the cluster "
+            "at that address, add --hurt with a hooks file: see docs/reference/chaos.md"
         )
     if "client.namespace" in settings.flags:
-        raise click.UsageError("flo chaos chooses its namespace itself: leave --namespace out")
+        raise click.UsageError("flo chaos creates its own namespace: omit --namespace")
     if options.hurt is not None and options.plant is not None:
-        raise click.UsageError("--plant needs the nodes that flo chaos starts: leave --hurt out")
+        raise click.UsageError("--plant works only on nodes that flo chaos starts: omit --hurt")
 
 
 def _own(
@@ -217,15 +217,15 @@ def _layout(settings: Settings, hooks: Hooks, namespace: str) -> Layout:
             await client.stream.delete("none", namespace=namespace)
         except UnauthorizedError as error:
             raise CannotStart(
-                "the run makes and deletes a namespace: give a key with admin permission in all"
-                " namespaces"
+                "flo chaos creates and deletes a namespace: pass an API key with admin "
+                "permission in all namespaces"
             ) from error
         return output.EXIT_OK
 
     try:
         code = asyncio.run(run_with_client(settings, look))
     except Unfit as error:
-        raise CannotStart(f"this cluster cannot have faults: {error}") from error
+        raise CannotStart(f"cannot inject faults into this cluster: {error}") from error
     if not found:
         raise SystemExit(max(code, output.EXIT_USAGE))
     return found[0]
@@ -255,7 +255,7 @@ def _folder(given: Path | None, seed: int) -> Path:
     except OSError as error:
         raise ConfigurationError(
             escaped(f"cannot use the folder {error.filename}: {error.strerror}.")
-            + " Name a new or empty one with --out"
+            + " Pass a new or empty folder with --out"
         ) from error
 
 

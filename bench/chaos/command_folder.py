@@ -12,7 +12,7 @@ from bench.chaos.result import Result
 REPEAT_FILE = "repeat.sh"
 _REPEAT = """\
 #!/bin/sh
-# The same faults in the same order. Their timing differs, so a failure may take several tries.
+# The same faults in the same order. Their timing differs, so a failure may take several attempts.
 set -- {arguments} "$@"
 python={python}
 if [ -x "$python" ]; then exec "$python" -P -m flo "$@"; fi
@@ -25,7 +25,7 @@ def claim(given: Path | None, seed: int) -> Path:
     if given is not None:
         given.mkdir(parents=True, exist_ok=True)
         if any(given.iterdir()):
-            raise FileExistsError(0, "it is not empty", str(given))
+            raise FileExistsError(0, "the folder is not empty", str(given))
         return given.absolute()
     tries = count(2)
     folder = Path(f"flo-chaos-{seed}")

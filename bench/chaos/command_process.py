@@ -72,8 +72,9 @@ def run_apart(work: Work) -> int:
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     if code < 0:
         sys.stderr.write(
-            f"flo: the run was killed by signal {-code} before healing and checking. After"
-            " --hurt, look for commands that were not undone in run-*/hooks.log of its folder\n"
+            f"flo: the run was killed by signal {-code} before it could undo its faults and check "
+            "the results. If you used --hurt, check run-*/hooks.log in the output folder for "
+            "commands that were not undone\n"
         )
         return EXIT_INTERRUPTED if count else EXIT_FAILED
     return code

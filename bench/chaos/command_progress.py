@@ -59,7 +59,7 @@ class Progress:
         if scene.healed.is_set():
             doing = "reading everything back, and checking ..."
         elif not done:
-            doing = "waiting for every load ..."
+            doing = "waiting for all workloads ..."
         else:
             doing = f"round {len(done)}: {_faults(done[-1])}"
             doing += ", healed" * (done[-1].healed_s is not None)

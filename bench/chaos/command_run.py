@@ -62,7 +62,7 @@ async def conduct(plan: Plan, folder: Path, interrupts: Interrupts) -> int:
     progress, result = Progress(run.scene), run.result
     progress.tell(f"seed {result.seed}: {plan.about}")
     for group, reason in plan.left_out.items():
-        progress.tell(f"no faults of the group {group}: {reason}")
+        progress.tell(f"skipping the fault group {group}: {reason}")
     with _logging_into(cluster.directory / LOG_FILE):
         is_cancelled = await _attend(run, progress, interrupts)
         if isinstance(cluster, HookedCluster):
@@ -78,7 +78,9 @@ async def conduct(plan: Plan, folder: Path, interrupts: Interrupts) -> int:
         return _EXIT_CODES[result.verdict] or output.EXIT_FAILED
     progress.tell(f"the report is {folder / report.PAGE_FILE}")
     if keep:
-        progress.tell(f"its folder also has the histories, the logs, and {REPEAT_FILE}")
+        progress.tell(
+            f"the report's folder also contains the histories, the logs and {REPEAT_FILE}"
+        )
     _print(result, folder, as_json=plan.as_json)
     return output.EXIT_INTERRUPTED if is_cancelled else _EXIT_CODES[result.verdict]
 
@@ -103,9 +105,11 @@ async def _attend(run: Run, progress: Progress, interrupts: Interrupts) -> bool:
     async def obey() -> None:
         await interrupts.finish.wait()
         run.scene.rounds.is_over = True
-        progress.tell("this round is the last, and then the run is checked; Ctrl-C again cancels")
+        progress.tell(
+            "stopping after this round, then checking the results; press Ctrl-C again to cancel"
+        )
         await interrupts.cancel.wait()
-        progress.tell("cancelled: healing and stopping")
+        progress.tell("cancelled: undoing the faults and stopping")
         going.cancel()
 
     going = asyncio.create_task(run.go(_logger.info))
@@ -115,37 +119,42 @@ async def _attend(run: Run, progress: Progress, interrupts: Interrupts) -> bool:
         each.cancel()
     await asyncio.wait(beside)
     if going.cancelled():
-        _cut_short(run, "It was cancelled, and nothing was checked.")
+        _cut_short(run, "The run was cancelled, and nothing was checked.")
     elif error := going.exception():
-        _logger.error("the run has ended early", exc_info=error)
+        _logger.error("the chaos run ended early", exc_info=error)
         _cut_short(run, "".join(traceback.format_exception_only(error)).strip())
     return going.cancelled()
 
 
 def _cut_short(run: Run, why: str) -> None:
     result = run.result
-    claim = "The run starts, and comes to its end."
+    claim = "The chaos run starts and completes."
     result.checks.append(Check(CLUSTER, claim, "", Status.INCONCLUSIVE, why))
     result.rounds = run.scene.rounds.done
     result.seconds = float(len(result.timeline))
     result.verdict = verdict_of(result.checks)
     state = run.scene.cluster.directory / STATE_FILE
     with suppress(OSError), state.open("x") as file:
-        file.write(f"The nodes were not asked, as the run ended early: {why}\n")
+        file.write(f"Node status was not collected because the run ended early: {why}\n")
 
 
 async def _take_leave(
     cluster: HookedCluster, result: Result, progress: Progress, *, keep: bool
 ) -> None:
     if remedies := cluster.remedies():
-        detail = "\n".join(["The cluster may still be hurt. These commands heal it:", *remedies])
+        detail = "\n".join(
+            [
+                "Faults may still be active in the cluster. Run these commands to undo them:",
+                *remedies,
+            ]
+        )
         result.checks.append(
             Check(CLUSTER, "Every fault was healed.", "", Status.INCONCLUSIVE, detail)
         )
         result.verdict = verdict_of(result.checks)
     namespace = cluster.reach.namespace
     if keep or result.verdict is not Status.GOOD:
-        progress.tell(f"the data of the run stays in the namespace {namespace}")
+        progress.tell(f"the run's data is kept in the namespace {namespace}")
         return
     try:
         await cluster.clear()

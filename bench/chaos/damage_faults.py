@@ -50,7 +50,9 @@ class DamageFile:
             await asyncio.to_thread(cluster.disks[self.node].sync)
         damage = partial(file_damage.damage_file, directory, self.kind, earlier, self.rng)
         if (done := await asyncio.to_thread(damage)) is None:
-            raise Ineffective(f"node {self.node} has no file for a {self.kind}")
+            raise Ineffective(
+                f"node {self.node} has no file to which the damage {self.kind!r} can be applied"
+            )
         cluster.note(self.node, f"chaos: {done.kind} in {done.path} at byte {done.offset}")
 
     async def heal(self, cluster: ChaosCluster) -> None:
@@ -80,7 +82,7 @@ async def _write_to_each_partition(cluster: ChaosCluster) -> None:
             return True
         return False
 
-    await eventually("each partition takes a write", is_written)
+    await eventually("each partition accepts a write", is_written)
 
 
 def _drawn(kind: str, draw: TargetPicker) -> DamageFile:

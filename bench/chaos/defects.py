@@ -159,11 +159,11 @@ def _deliver_unless_stopping(
 
 
 DEFECTS = {
-    "answer-before-sync": "Writes are answered at once, and the log is synced once a segment.",
-    "stale-read": "A deposed leader goes on answering reads of keys from its own replica.",
+    "answer-before-sync": "Writes are acknowledged before the log is synced to disk.",
+    "stale-read": "A deposed leader keeps serving key reads from its own replica.",
     "lost-lease": "A new leader forgets the leases of queues, and delivers their messages again.",
     "double-ack": "After a change of leader, one acknowledgement also deletes the next message.",
-    "skipped-dedup": "A request that is sent again is applied again.",
+    "skipped-dedup": "A retried request is applied twice.",
     "stranded-delivery": "A stopping node drops its last deliveries, and keeps their leases.",
 }
 
@@ -192,8 +192,8 @@ def check_possible() -> None:
     """Raises ValueError in a compiled build, whose code calls its own methods directly."""
     if build() == "compiled":
         raise ValueError(
-            "a defect cannot be planted in a compiled build of Flo: install Flo from its sources,"
-            " without FLO_COMPILE, in another virtual environment"
+            "a defect cannot be planted in a compiled build of Flo: install Flo from source, "
+            "without FLO_COMPILE, in another virtual environment"
         )
 
 

@@ -7,7 +7,7 @@ from typing import Protocol
 from bench.chaos.faults import Kinds
 from bench.chaos.proofs import Ineffective
 
-NEEDS_RUNS = "it needs the load runs"
+NEEDS_RUNS = "this fault group needs the `runs` workload in --loads"
 
 
 class Fleet(Protocol):
@@ -32,11 +32,11 @@ class Deploy:
 
     async def inject(self, _cluster: object) -> None:
         if self.fleet is None:
-            raise Ineffective(f"no deploy is possible: {NEEDS_RUNS}")
+            raise Ineffective(f"cannot inject a deploy fault: {NEEDS_RUNS}")
         await self.fleet.deploy(self.build)
 
     async def heal(self, _cluster: object) -> None:
-        assert self.fleet is not None, "it was injected"
+        assert self.fleet is not None, "heal() was called before inject()"
         await self.fleet.roll_back()
 
 

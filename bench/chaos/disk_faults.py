@@ -44,7 +44,7 @@ class FullDisk:
             cluster.disks[node].free()
         for node in self.busy:
             code = cluster.processes[node].poll()
-            assert code is None, f"node {node} has ended with {code} on a full disk"
+            assert code is None, f"node {node} exited with code {code} while its disk was full"
 
     async def _write_until_refused(self, cluster: ChaosCluster) -> None:
         """A light load might take minutes to need more space. Of several disks one is enough, as
@@ -55,7 +55,9 @@ class FullDisk:
             keys = cycle(fillers.values())
             while not any(cluster.disks[node].refused for node in self.busy):
                 if time.monotonic() > deadline:
-                    raise Ineffective(f"the full disks of nodes {self.busy} have refused nothing")
+                    raise Ineffective(
+                        f"the disk-full fault had no effect: nodes {self.busy} rejected no write"
+                    )
                 with suppress(TimeoutError, *EXPECTED):
                     async with asyncio.timeout(_WRITE_S):
                         await client.kv.put(next(keys), _FILLER)
@@ -78,7 +80,7 @@ class SlowSyncs:
 
     async def heal(self, cluster: ChaosCluster) -> None:
         disks = [cluster.disks[node] for node in self.busy]
-        await until("a sync is slow", lambda: any(each.slowed for each in disks))
+        await until("a disk sync is delayed", lambda: any(each.slowed for each in disks))
         for each in disks:
             each.speed_up()
 

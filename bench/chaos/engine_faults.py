@@ -53,7 +53,9 @@ async def _engine(cluster: ChaosCluster, node: int) -> int:
     while (pid := await asyncio.to_thread(engine_of, cluster, node)) is None:
         waited_s = time.monotonic() - began
         if waited_s > PATIENCE_S:
-            raise Ineffective(f"node {node} has started no engine in {PATIENCE_S:g} s")
+            raise Ineffective(
+                f"node {node} did not start its engine process within {PATIENCE_S:g} s"
+            )
         if waited_s > _START_S and not has_called:
             with suppress(OSError):
                 socket.create_connection((HOST, cluster.ironflow_port(node)), _START_S).close()
@@ -79,7 +81,7 @@ class KillEngines:
         for pid in pids:
             os.kill(pid, signal.SIGKILL)
         for pid in pids:
-            await until(f"engine {pid} ends", partial(_is_in, "Z", pid))
+            await until(f"engine process {pid} exits", partial(_is_in, "Z", pid))
 
     async def heal(self, cluster: ChaosCluster) -> None:
         for node in self.busy:
@@ -139,7 +141,7 @@ class ClockJump:
         assert cluster.clocks is not None
         for node in self.nodes:
             has_clock = partial(cluster.clocks.is_read_by, node, cluster.processes[node].pid)
-            await until(f"node {node} reads its clock from the file", has_clock)
+            await until(f"node {node} picks up the injected clock offset", has_clock)
         self._set(cluster, self.by_s)
         await asyncio.sleep(_WRONG_S)
 

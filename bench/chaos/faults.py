@@ -101,7 +101,7 @@ class Kill:
         for node in self.silenced:
             await asyncio.to_thread(cluster.kill, node)
             code = cluster.processes[node].returncode
-            assert code == -signal.SIGKILL, cluster.with_log(node, f"has ended with {code}")
+            assert code == -signal.SIGKILL, cluster.with_log(node, f"exited with code {code}")
             await _until_closed(cluster, node)
 
     async def heal(self, cluster: ChaosCluster) -> None:
@@ -148,7 +148,7 @@ class Terminate:
     async def inject(self, cluster: ChaosCluster) -> None:
         for node in self.silenced:
             code = await asyncio.to_thread(cluster.terminate, node)
-            assert code == 0, cluster.with_log(node, f"ended with {code} on SIGTERM")
+            assert code == 0, cluster.with_log(node, f"exited with code {code} on SIGTERM")
             await _until_closed(cluster, node)
 
     async def heal(self, cluster: ChaosCluster) -> None:
@@ -175,10 +175,10 @@ class Pause:
     async def heal(self, cluster: ChaosCluster) -> None:
         for node in self.silenced:
             if not cluster.is_stopped(node):
-                raise Ineffective(f"node {node} went on while it was stopped")
+                raise Ineffective(f"node {node} kept running while it should have been paused")
             cluster.stops[node][-1].to = time.monotonic()
             cluster.signal(node, signal.SIGCONT)
-            await until(f"node {node} goes on", partial(cluster.goes_on, node))
+            await until(f"node {node} resumes", partial(cluster.goes_on, node))
 
 
 FAULTS: Kinds = {
@@ -206,7 +206,7 @@ POWER_FAULTS: Kinds = {
 
 async def _until_closed(cluster: ChaosCluster, node: int) -> None:
     """An engine that was just being started has the node's sockets for a moment."""
-    await until(f"the port of node {node} takes no connection", lambda: not cluster.listens(node))
+    await until(f"node {node} stops accepting connections", lambda: not cluster.listens(node))
 
 
 async def start(cluster: ChaosCluster, nodes: Sequence[int]) -> None:

@@ -85,17 +85,17 @@ async def layout_of(client: FloClient, hooks: Hooks, timeout_ms: float) -> Layou
     replication = min(len(addresses), overview.number(first, "replication"))
     if replication < _REPLICAS_MIN:
         raise Unfit(
-            f"its partitions have {replication} replicas, so they cannot lose one: faults need"
-            f" {_REPLICAS_MIN} nodes and a replication of {_REPLICAS_MIN}"
+            f"partitions with {replication} replicas cannot tolerate a failure: flo chaos needs "
+            f"at least {_REPLICAS_MIN} nodes and a replication factor of {_REPLICAS_MIN}"
         )
     documents, errors = await overview.ask(client, addresses, timeout_ms=timeout_ms)
     for node, document in documents.items():
         if document.get("cluster_id") != hooks.cluster_id:
-            errors[node] = "a node of another cluster answers there"
+            errors[node] = "the address belongs to a node of another cluster"
     for node, error in sorted(errors.items()):
         raise Unfit(
-            f"node {node} cannot be asked at the address that it advertises: {error}. All nodes"
-            " must be well, and reachable from here; see `flo doctor`"
+            f"cannot reach node {node} at its advertised address: {error}. All nodes must be "
+            "healthy and reachable from this machine; run `flo doctor`"
         )
     return Layout(
         hooks.cluster_id,
@@ -185,7 +185,7 @@ class HookedCluster:
     async def replicas(self, node: int) -> list[Replica]:
         view = await self.view(node)
         if view is None:
-            raise ConnectionError(f"node {node} does not answer")
+            raise ConnectionError(f"node {node} is not responding")
         return view["partitions"]
 
     async def leaders(self, among: list[int]) -> dict[int, int]:
@@ -204,7 +204,7 @@ class HookedCluster:
             peers = [peer["connected"] for view in views for peer in view["nodes"]]
             return len(views) == len(self.nodes) and all(peers)
 
-        await eventually("all nodes answer, and are connected to each other", is_whole)
+        await eventually("all nodes respond and are connected to each other", is_whole)
 
     async def check(self) -> list[Check]:
         compared = [await self._compare(partition) for partition in range(self.partitions)]
@@ -284,14 +284,14 @@ class HookedCluster:
         deadline = time.monotonic() + self._hooks.timeout_s
         while process.poll() is None and time.monotonic() < deadline:
             await asyncio.sleep(_POLL_S)
-        problem = f"ended with {process.returncode}"
+        problem = f"exited with code {process.returncode}"
         if process.returncode is None:
-            problem = f"did not end in {self._hooks.timeout_s:g} s"
+            problem = f"timed out after {self._hooks.timeout_s:g} s"
             with suppress(OSError):
                 os.killpg(process.pid, signal.SIGKILL)
                 await asyncio.to_thread(process.wait)
         if process.returncode != 0:
-            raise Ineffective(f"{shlex.join(arguments)} {problem}; {LOG_FILE} has its output")
+            raise Ineffective(f"{shlex.join(arguments)} {problem}; see {LOG_FILE} for its output")
         if is_healing:
             self.unhealed.remove(what)
 

@@ -64,7 +64,9 @@ class RollingRestartFault:
 async def _hurt(cluster: HookedCluster, what: FaultCommand) -> None:
     usual_s = await _answers_in_s(cluster, what.node)
     if usual_s is None:
-        raise Ineffective(f"node {what.node} did not answer even before {what.name}")
+        raise Ineffective(
+            f"node {what.node} was already unreachable before commands.{what.name} ran"
+        )
     # It looks while the command runs, since a supervisor may start a killed node at once.
     seen = asyncio.create_task(_until_seen(cluster, what, usual_s))
     try:
@@ -84,7 +86,7 @@ async def _heal(cluster: HookedCluster, what: FaultCommand) -> None:
         return await cluster.view(what.node) is not None
 
     await cluster.heal(what)
-    await eventually(f"node {what.node} answers after commands.{HEALED_BY[what.name]}", answers)
+    await eventually(f"node {what.node} responds after commands.{HEALED_BY[what.name]}", answers)
 
 
 async def _until_seen(cluster: HookedCluster, what: FaultCommand, usual_s: float) -> None:
@@ -107,10 +109,10 @@ async def _is_seen(cluster: HookedCluster, what: FaultCommand, usual_s: float) -
 def _unchanged(what: FaultCommand) -> str:
     node = f"node {what.node}"
     return {
-        "slow": f"the answers of {node} are not {SLOWER_S * 1000:g} ms slower",
+        "slow": f"responses from {node} are not {SLOWER_S * 1000:g} ms slower",
         "isolate": f"another node is still connected to {node}",
         "cut": f"node {what.peer} is still connected to {node}",
-    }.get(what.name, f"{node} still answers")
+    }.get(what.name, f"{node} still responds")
 
 
 async def _answers_in_s(cluster: HookedCluster, node: int) -> float | None:
@@ -168,6 +170,6 @@ def why_not(group: str) -> str:
     """For a group that `groups_with` lacks."""
     names = dict.fromkeys(name for each, _, name, _ in _KINDS if each == group)
     if not names:
-        return "only a cluster that flo chaos starts can have it"
+        return "this fault group works only on a cluster that flo chaos starts"
     needed = ", or ".join(f"{name} and {HEALED_BY[name]}" for name in names)
-    return f"the file has no commands for it: add {needed}"
+    return f"the hooks file has no commands for this fault group: add {needed}"

@@ -69,20 +69,22 @@ class Hooks:
         if cluster_id != self.cluster_id:
             # The id stays untold, so that nobody copies it without a look at the cluster.
             raise HooksError(
-                f"it allows faults in cluster {self.cluster_id!r}, but another cluster answers."
-                " Check --host; `flo cluster status` shows the id"
+                f"the file allows faults in cluster {self.cluster_id!r}, but --host points to "
+                "another cluster. Check --host; `flo cluster status` shows the id"
             )
         if strangers := sorted(set(self.values) - set(nodes)):
             members = ", ".join(map(str, sorted(nodes)))
-            raise HooksError(f"[nodes.{strangers[0]}] is no member: the cluster has {members}")
+            raise HooksError(
+                f"[nodes.{strangers[0]}] is not a cluster member: the members are {members}"
+            )
         for name in self.commands:
             for node in nodes:
                 for peer in set(nodes) - {node} if name in _OF_PAIRS else (None,):
                     program = self.arguments(name, node, peer)[0]
                     if not shutil.which(self.path.parent / program if "/" in program else program):
                         raise HooksError(
-                            f"commands.{name}: {program!r} is no program that can be run. Give one"
-                            " on the PATH, or a path from the directory of this file"
+                            f"commands.{name}: {program!r} was not found or is not executable. "
+                            "Use a program on the PATH, or a path relative to this file"
                         )
 
 
@@ -91,13 +93,13 @@ def read(path: Path) -> Hooks:
     document = _parse(path)
     for key in document:
         if key in HEALED_BY or key in HEALED_BY.values():
-            raise HooksError(f"{key} belongs below a line [commands]")
+            raise HooksError(f"{key} belongs in the [commands] section")
         _check_known("key", key, _KEYS)
     cluster_id = document.get("cluster")
     if not isinstance(cluster_id, str) or not cluster_id.strip():
         raise HooksError(
-            'it must name the cluster that may be hurt: write cluster = "ID" in its first line,'
-            " with the id that `flo cluster status` shows"
+            'the file must name the target cluster: write cluster = "ID" in its first line, with '
+            "the id that `flo cluster status` shows"
         )
     return Hooks(
         path.absolute(),
@@ -111,7 +113,7 @@ def read(path: Path) -> Hooks:
 def meant(name: str, known: Collection[str]) -> str:
     """The remedy for a name that is not among these."""
     near = difflib.get_close_matches(name.lower(), known, n=1)
-    return f"did you mean {near[0]}?" if near else f"there are {', '.join(known)}"
+    return f"did you mean {near[0]}?" if near else f"choose from {', '.join(known)}"
 
 
 def _parse(path: Path) -> dict[str, object]:
@@ -119,18 +121,21 @@ def _parse(path: Path) -> dict[str, object]:
         with path.open("rb") as file:
             data = file.read(BYTES_MAX + 1)
     except OSError as error:
-        raise HooksError(f"it cannot be read: {error.strerror}") from error
+        raise HooksError(f"the file cannot be read: {error.strerror}") from error
     if len(data) > BYTES_MAX:
-        raise HooksError(f"it has more than {BYTES_MAX >> 10} KiB: is it the right file?")
+        raise HooksError(
+            f"the file has more than {BYTES_MAX >> 10} KiB: check that it is a hooks file"
+        )
     try:
         text = data.decode("utf-16" if data.startswith(_UTF_16) else "utf-8-sig")
     except UnicodeDecodeError as error:
-        raise HooksError("it is not UTF-8 text: save it in that encoding") from error
+        raise HooksError("the file is not UTF-8 text: save it as UTF-8") from error
     try:
         return tomllib.loads(text)
     except (ValueError, RecursionError) as error:
         raise HooksError(
-            f'it is not valid TOML: {error}. Write a command as kill = ["./kill.sh", "{{node}}"]'
+            f'the file is not valid TOML: {error}. Write a command as kill = ["./kill.sh", '
+            f'"{{node}}"]'
         ) from error
 
 
@@ -142,16 +147,18 @@ def _check_known(what: str, name: str, known: Collection[str]) -> None:
 def _timeout_s(given: object) -> float:
     seconds = None if isinstance(given, bool) else amount_of(given, 1000)
     if seconds is None or not 1 <= seconds <= TIMEOUT_S_MAX:
-        raise HooksError(f'timeout must be from 1 to {TIMEOUT_S_MAX} seconds, as "30s"')
+        raise HooksError(f'timeout must be from 1 to {TIMEOUT_S_MAX} seconds, for example "30s"')
     return seconds
 
 
 def _commands(given: object) -> dict[str, list[str]]:
     if not isinstance(given, dict) or not given:
-        raise HooksError("it has no commands: write [commands], and below it kill and start")
+        raise HooksError(
+            "the file has no commands: add a [commands] section, for example with kill and start"
+        )
     for name, arguments in given.items():
         if name in _KEYS:
-            raise HooksError(f"{name} belongs above the line [commands]")
+            raise HooksError(f"{name} belongs above the [commands] section")
         _check_known("command", name, list(dict.fromkeys([*HEALED_BY, *HEALED_BY.values()])))
         _check_arguments(name, arguments)
     for hurt, heal in HEALED_BY.items():
@@ -167,40 +174,45 @@ def _commands(given: object) -> dict[str, list[str]]:
 def _check_arguments(name: str, given: object) -> None:
     if not isinstance(given, list) or not given or not all(isinstance(a, str) for a in given):
         raise HooksError(
-            f"commands.{name} must be a list of texts, as no shell reads it: write"
-            f' {name} = ["./{name}.sh", "{{node}}"]'
+            f"commands.{name} must be a list of strings, because it runs without a shell: write "
+            f'{name} = ["./{name}.sh", "{{node}}"]'
         )
     if any("\0" in each for each in given):
-        raise HooksError(f"commands.{name} has a NUL character, which no argument can have")
+        raise HooksError(f"commands.{name} must not contain a NUL character")
     places = [found[1] for each in given for found in _PLACE.finditer(each) if found[1]]
     of_peer = [each for each in places if each.partition(".")[0] == "peer"]
     if of_peer and name not in _OF_PAIRS:
-        raise HooksError(f"commands.{name} has {{{of_peer[0]}}}, but only cut and heal have a peer")
+        raise HooksError(
+            f"commands.{name} uses {{{of_peer[0]}}}, which is available only in commands.cut and "
+            "commands.heal"
+        )
     if name in HEALED_BY and len(of_peer) == len(places):
         raise HooksError(
-            f"commands.{name} would hurt the same node each time: put {{node}} into"
-            f" {shlex.join(given)[:80]}"
+            f"commands.{name} would target the same node each time: put {{node}} into "
+            f"{shlex.join(given)[:80]}"
         )
     if name == "cut" and not of_peer:
-        raise HooksError("commands.cut needs {peer}; the command for all peers is isolate")
+        raise HooksError(
+            "commands.cut needs {peer}; to disconnect a node from all peers, use commands.isolate"
+        )
 
 
 def _values(given: object) -> dict[int, dict[str, str]]:
-    example = 'write [nodes.1], and below it host = "flo-1"'
+    example = 'for example, write [nodes.1] followed by host = "flo-1"'
     if not isinstance(given, dict):
-        raise HooksError(f"nodes has a table for each node: {example}")
+        raise HooksError(f"`nodes` must contain a table for each node: {example}")
     found: dict[int, dict[str, str]] = {}
     for node, values in given.items():
         if not _NODE_ID.fullmatch(node) or not isinstance(values, dict):
-            raise HooksError(f"nodes.{node} is no table with the id of a node: {example}")
+            raise HooksError(f"nodes.{node} must be a table named after a node id: {example}")
         for name, value in values.items():
             if not _NAME.fullmatch(name) or name in ("node", "peer"):
                 raise HooksError(
-                    f"nodes.{node}: {name!r} cannot name a value: take letters, digits, _ and -,"
-                    " and neither node nor peer"
+                    f"nodes.{node}: invalid variable name {name!r}: use letters, digits, _ and -; "
+                    "the names node and peer are reserved"
                 )
             if type(value) not in (str, int) or "\0" in str(value):
-                raise HooksError(f"nodes.{node}.{name} must be a text or a whole number")
+                raise HooksError(f"nodes.{node}.{name} must be a string or an integer")
         found[int(node)] = {name: str(value) for name, value in values.items()}
     return found
 

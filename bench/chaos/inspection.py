@@ -38,21 +38,27 @@ def unsettled(statuses: dict[int, Document]) -> str:
     has_control = any(each["vitals"]["control"] for each in statuses.values())
     for node, status in statuses.items():
         if (known := sorted(each["id"] for each in status["nodes"])) != sorted(statuses):
-            return f"node {node} knows the nodes {known}"
+            return f"node {node} reports unexpected members: {known}"
         if moving := status["plan"]["moving"]:
-            return f"node {node} sees replicas move: {moving}"
+            return f"node {node} reports that replicas are still moving: {moving}"
         # The control partition is opened when it is first needed.
         is_voter = has_control and node in status["plan"]["control_voters"]
         if status["vitals"]["learns_keys"] or (is_voter and status["vitals"]["control"] != "led"):
-            return f"node {node} is not level with a leader of the control partition"
+            return f"node {node} has not caught up with a leader of the control partition"
         if len(holders) < status["partition_count"]:
             return f"only the partitions {sorted(holders)} have replicas"
         for row in status["partitions"]:
             number = row["partition"]
             if row["learning"] or not (row["takes_part"] and row["votes"] and row["leader"]):
-                return f"partition {number} has no vote or no leader on node {node}"
+                return (
+                    f"the replica of partition {number} on node {node} is not voting or has no "
+                    "leader"
+                )
             if sorted(row["replicas"]) != holders[number]:
-                return f"partition {number} is on {holders[number]}, not where node {node} says"
+                return (
+                    f"partition {number} is on nodes {holders[number]}, but node {node} reports "
+                    "other nodes"
+                )
     return ""
 
 
@@ -70,7 +76,7 @@ async def check_digests(ports: Collection[int], partition: int, replicas: int) -
         found[:] = [(row["applied_index"], row["digest"]) for row in rows]
         return len({index for index, _ in found}) == 1 and all(digest for _, digest in found)
 
-    await eventually(f"the replicas of partition {partition} are level", are_level)
+    await eventually(f"all replicas of partition {partition} have caught up", are_level)
     assert len(found) == replicas, f"partition {partition} has {len(found)} replicas: {found}"
     assert len(set(found)) == 1, f"the replicas of partition {partition} differ: {found}"
     return found[0][0]

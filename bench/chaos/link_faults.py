@@ -41,13 +41,16 @@ class CutLinks:
     async def heal(self, cluster: ChaosCluster) -> None:
         for one, other in {(min(way), max(way)) for way in self.ways}:
             await until(
-                f"nodes {one} and {other} talk into the cut",
+                f"nodes {one} and {other} send traffic on the blocked link",
                 partial(self._has_held, cluster, {one, other}),
             )
         for sender, receiver in self.ways:
             way = cluster.network.way(sender, receiver)
             if way.passed != self._before[sender, receiver][0]:
-                raise Ineffective(f"bytes of node {sender} reached {receiver} over the cut way")
+                raise Ineffective(
+                    f"traffic from node {sender} reached node {receiver} although the link was "
+                    "blocked"
+                )
             way.heal()
 
     def _has_held(self, cluster: ChaosCluster, pair: set[int]) -> bool:
@@ -92,7 +95,7 @@ class SlowLinks:
                 self._before[pair] = way.delayed
 
     async def heal(self, cluster: ChaosCluster) -> None:
-        await until("bytes arrive late", partial(self._has_delayed, cluster))
+        await until("traffic on the link is delayed", partial(self._has_delayed, cluster))
         for pair in self._before:
             cluster.network.way(*pair).slowness = None
 
@@ -125,7 +128,7 @@ class RefusePeers:
     async def heal(self, cluster: ChaosCluster) -> None:
         links = cluster.network.links_of(self.silenced[0])
         await until(
-            f"node {self.silenced[0]} or a peer dials",
+            f"node {self.silenced[0]} or a peer tries to connect",
             lambda: sum(link.refused for link in links) > self._before,
         )
         for link in links:
@@ -148,7 +151,7 @@ class RefuseClients:
 
     async def heal(self, cluster: ChaosCluster) -> None:
         link = cluster.network.client_links[self.busy[0]]
-        what = f"a client of node {self.busy[0]} is turned away"
+        what = f"a client connection to node {self.busy[0]} is refused"
         await _until_called(what, link, lambda: link.refused > self._before)
         link.accept()
 
@@ -172,12 +175,14 @@ class CutClients:
         node, way = self.busy[0], self._way(cluster)
         passed, held = self._before
         await _until_called(
-            f"clients and node {node} talk over the cut way",
+            f"clients and node {node} send traffic on the blocked link",
             cluster.network.client_links[node],
             partial(way.has_held_more_than, held),
         )
         if way.passed != passed:
-            raise Ineffective(f"bytes passed between clients and node {node}")
+            raise Ineffective(
+                f"traffic passed between clients and node {node} although the link was blocked"
+            )
         way.heal()
 
     def _way(self, cluster: ChaosCluster) -> Direction:

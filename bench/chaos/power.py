@@ -45,7 +45,9 @@ def build_shim(compiler: str, directory: Path, *more_flags: str) -> Path:
     """Compiles the library for LD_PRELOAD. Raises NoShim."""
     library = directory.absolute() / "power_shim.so"
     if set(str(library)) & set(" :"):
-        raise NoShim(f"LD_PRELOAD cannot name {library}: use a folder without spaces and colons")
+        raise NoShim(
+            f"LD_PRELOAD cannot load the path {library}: use a folder without spaces and colons"
+        )
     # Fortified headers define some of the functions that the library replaces.
     flags = ("-shared", "-fPIC", "-O2", "-pthread", "-U_FORTIFY_SOURCE", *more_flags)
     command = [compiler, *flags, "-o", str(library), str(_SOURCE), "-ldl"]

@@ -25,4 +25,4 @@ async def within(limit_s: float, condition: Callable[[], bool]) -> bool:
 async def until(what: str, condition: Callable[[], bool]) -> None:
     """Waits for something that a fault needs to be one."""
     if not await within(PATIENCE_S, condition):
-        raise Ineffective(f"did not happen in {PATIENCE_S:g} s: {what}")
+        raise Ineffective(f"timed out after {PATIENCE_S:g} s waiting until {what}")

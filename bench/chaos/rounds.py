@@ -55,7 +55,7 @@ class Settings:
 
     def __post_init__(self) -> None:
         if not self.names:
-            raise ValueError("no kind of fault is chosen: name at least one")
+            raise ValueError("no fault types are selected: name at least one")
         for name in self.names:
             self.group_of(name)
 
@@ -133,7 +133,7 @@ class Rounds:
     def checks(self) -> list[Check]:
         """Raises TooLittle."""
         if not self.faults:
-            raise TooLittle("there was no fault")
+            raise TooLittle("no fault was injected")
         if len(self.lost) >= _POWER_CUTS_MIN:
             self.check_enough(needs_new_leader=False)
         evidence = (
@@ -142,17 +142,17 @@ class Rounds:
         )
         if self.lost:
             sectors = sum(loss.undone_sectors for loss in self.lost)
-            evidence += f"; {_counted(sectors, 'unsynced sector')} lost with the power"
-        return [Check("cluster", "Every fault has happened.", evidence)]
+            evidence += f"; {_counted(sectors, 'unsynced sector')} lost in power cuts"
+        return [Check("cluster", "Every injected fault took effect.", evidence)]
 
     def check_enough(self, *, needs_new_leader: bool = True) -> None:
         """Raises TooLittle unless enough happened for a verdict to mean something."""
         if not self.faults:
-            raise TooLittle("there was no fault")
+            raise TooLittle("no fault was injected")
         if needs_new_leader and not self.replaced:
-            raise TooLittle("no fault made a leader lose its place")
+            raise TooLittle("no fault caused a leader change")
         if self.lost and not any(loss.undone_sectors for loss in self.lost):
-            raise TooLittle("no write was lost with the power")
+            raise TooLittle("no simulated power cut discarded an unsynced write")
 
 
 def schedule(settings: Settings) -> Iterator[RoundPlan]:

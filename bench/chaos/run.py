@@ -65,7 +65,11 @@ class Run:
     def _unreached(self) -> dict[str, str]:
         met = {group for each in self.result.rounds for group in each.groups}
         groups = map(self._settings.group_of, self._settings.names)
-        return {each: "the run ended before its turn" for each in groups if each not in met}
+        return {
+            each: "the run ended before reaching this fault group"
+            for each in groups
+            if each not in met
+        }
 
     @property
     def total(self) -> int:
@@ -80,9 +84,9 @@ class Run:
 
     async def _work(self, say: Say) -> None:
         """The first failure ends it, as the faults must not go on without clients."""
-        parts = [(CLUSTER, "The cluster comes back after every fault.", self._hurt(say))]
+        parts = [(CLUSTER, "The cluster recovers after every fault.", self._hurt(say))]
         parts += [
-            (load.name, "Clients meet only what faults explain.", self._work_on(load))
+            (load.name, "Clients see only errors that faults explain.", self._work_on(load))
             for load in self._loads
         ]
         tasks = [asyncio.create_task(self._guarded(*each)) for each in parts]
@@ -115,11 +119,11 @@ class Run:
     def _judge(self) -> None:
         checks = self.result.checks
         for load in self._loads:
-            with self._noting(load.name, "What clients were told adds up."):
+            with self._noting(load.name, "The responses to clients are consistent."):
                 checks += load.judge(has_ended=load in self._ended)
         checks += liveness.checks(CLUSTER, self.scene.rounds.done)
         if self.scene.healed.is_set():
-            with self._noting(CLUSTER, "The faults have happened."):
+            with self._noting(CLUSTER, "The injected faults took effect."):
                 checks += self.scene.rounds.checks()
 
     @contextmanager

@@ -29,5 +29,5 @@ async def eventually(what: str, condition: Callable[[], Awaitable[bool]]) -> Non
     """Waits until `condition` holds; fails, saying what did not happen, after a minute."""
     until = time.monotonic() + PATIENCE_S
     while not await condition():
-        assert time.monotonic() < until, f"did not happen: {what}"
+        assert time.monotonic() < until, f"timed out waiting for this condition: {what}"
         await asyncio.sleep(_POLL_S)

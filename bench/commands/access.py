@@ -39,7 +39,7 @@ def access(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Measure the checks of a key, and puts with and without TLS between nodes. About a minute."""
+    """Measure the cost of API key checks, and of TLS between nodes. Takes about a minute."""
     window = window_of(seconds, count, warmup)
     cases = (Case("put", _OUTSTANDING),)
     plan = ComparisonPlan(

@@ -40,38 +40,41 @@ _LOG_LINES = 3
     type=click.IntRange(1, VALUE_BYTES_MAX),
     default=BackupPlan.value_bytes,
     metavar="N",
-    help="Bytes of a value, up to 65536.",
+    help="Value size in bytes, up to 65536.",
 )
 @click.option(
     "--rate",
     type=click.IntRange(1, 100_000),
     default=BackupPlan.rate,
     metavar="N",
-    help="Puts a second of the steady load.",
+    help="Rate of the steady load, in puts per second.",
 )
 @click.option(
     "--repetitions",
     type=click.IntRange(1),
     default=BackupPlan.repetitions,
     metavar="N",
-    help="Repetitions of create under load, and at most of each command without load.",
+    help="Number of backups under load; also the maximum repetitions of each command without load.",
 )
 @seconds_option(
-    "--window", Seconds(0.1), BackupPlan.window_s, "Seconds of each window without a backup."
+    "--window",
+    Seconds(0.1),
+    BackupPlan.window_s,
+    "Seconds of each baseline measurement, with no backup running.",
 )
 @click.option(
     "--cuts",
     type=click.IntRange(1),
     default=BackupPlan.cuts,
     metavar="N",
-    help="Restore points of flo backup follow, one a second.",
+    help="Number of restore points that `flo backup follow` creates, one per second.",
 )
 @click.option(
     "--repartition/--no-repartition",
     default=True,
-    help="Also restore into 16 partitions, the slowest of the commands.",
+    help="Also measure a restore into 16 partitions, which is the slowest step.",
 )
-@minutes_option("--minutes-max", 15.0, "Time limit of the whole bench, in minutes.")
+@minutes_option("--minutes-max", 15.0, "Time limit for the whole benchmark, in minutes.")
 @place_options
 def backup(
     *,
@@ -89,8 +92,8 @@ def backup(
 ) -> None:
     """Measure the effect of a backup on writers.
 
-    Also measures the time and memory of create, check and restore, at a tenth of the keys and at
-    all.
+    Also measures the time and memory needed to create, check and restore a backup, with 10 % and
+    100 % of --keys.
     """
     plan = BackupPlan(keys, value_bytes, rate, repetitions, window, cuts, repartition)
     tables = Tables(sizes.steps_of(plan) + under_load.steps_of(plan))
@@ -122,10 +125,10 @@ async def _measure(
             await under_load.measure_loaded(cluster, plan, puts, tables)
     except TimeoutError:
         if not limit.expired():
-            raise RuntimeError("a node does not answer") from None
+            raise RuntimeError("a node is not responding") from None
         raise click.ClickException(
-            f"not done after {minutes_max:g} minutes: give more --minutes-max, fewer --keys, a"
-            " lower --rate, or --no-repartition"
+            f"the benchmark timed out after {minutes_max:g} minutes: raise --minutes-max, lower "
+            "--keys or --rate, or pass --no-repartition"
         ) from None
 
 

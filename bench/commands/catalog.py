@@ -37,6 +37,6 @@ COMMANDS = {
     )
 }
 COUNTERS_ELSEWHERE = (
-    "`counters` runs the simulator of the tests, which is not installed: call"
-    " `python -m bench counters` in a clone of the repository"
+    "`counters` needs the test suite's simulator, which is not installed: run `python -m bench "
+    "counters` in a clone of the repository"
 )

@@ -26,21 +26,21 @@ _COLUMNS = {
     default="100000,1000000",
     metavar="N,...",
     callback=numbers(100, 1_000_000),
-    help="Elements of each collection, 100 to 1000000; a table for each.",
+    help="Collection sizes in elements, 100 to 1000000; prints one table per size.",
 )
 @click.option(
     "--commands",
     type=click.IntRange(1, 100_000),
     default=100_000,
     metavar="N",
-    help="Commands of the transaction.",
+    help="Number of commands in the large transaction.",
 )
 @click.option(
     "--value-mib",
     type=click.IntRange(1, 16),
     default=16,
     metavar="N",
-    help="MiB of the large value.",
+    help="Size of the large value, in MiB.",
 )
 @place_options
 def collections(
@@ -54,9 +54,9 @@ def collections(
 ) -> None:
     """Measure large Redis collections, transactions and values, on Flo and on Redis.
 
-    Three nodes, and then one Redis that syncs every write, run each command alone. A row also has
-    their peak memory, the longest small write to another partition, and the elections meanwhile.
-    About 5 minutes.
+    Runs one command at a time, first on three Flo nodes and then on one Redis server that syncs
+    every write. Also reports peak memory, leader elections, and the slowest concurrent small write
+    to another partition. Takes about 5 minutes.
     """
     systems = {"flo": partial(flo_server, directory, setting)}
     if is_installed(REDIS):
@@ -81,4 +81,4 @@ def collections(
         tables.progress.clear()
         keep(json, tables.rows)
     if failed := sum(1 for row in tables.rows if row["error"]):
-        raise click.ClickException(f"{failed} of {len(tables.rows)} rows have failed")
+        raise click.ClickException(f"{failed} of {len(tables.rows)} measurements failed")

@@ -40,7 +40,9 @@ def _tuned(systems: dict[str, System], changes: tuple[str, ...]) -> dict[str, Sy
         system, _, name = key.partition(".")
         if name not in tunings.get(system, ()):
             known = ", ".join(f"{each}.{name}" for each in tunings for name in tunings[each])
-            raise click.BadParameter(f"{key!r}: give one of {known}", param_hint="--tune")
+            raise click.BadParameter(
+                f"unknown setting {key!r}: choose one of {known}", param_hint="--tune"
+            )
         pattern, words = _VALUES[type(systems[system].tuning[name][0])]
         if not re.fullmatch(pattern, value):
             raise click.BadParameter(f"{change!r}: give {words}", param_hint="--tune")
@@ -75,34 +77,42 @@ def contest_options(
             default="all",
             metavar="NAME,...",
             callback=chosen(list(systems)),
-            help=f"Some of {', '.join(systems)}.",
+            help=f"Systems to measure, comma-separated: {', '.join(systems)}.",
         ),
         click.option(
             "--workloads",
             default="all",
             metavar="NAME,...",
             callback=chosen(workloads),
-            help=f"Some of {', '.join(workloads)}.",
+            help=f"Workloads to run, comma-separated: {', '.join(workloads)}.",
         ),
         click.option(
             "--outstanding",
             default="1,64",
             metavar="N,...",
             callback=numbers(1, OUTSTANDING_MAX),
-            help=f"Units in flight, 1 to {OUTSTANDING_MAX}; a row for each.",
+            help=f"Numbers of jobs or runs in flight, 1 to {OUTSTANDING_MAX}; one result row "
+            "for each.",
         ),
         seconds_option(
-            "--seconds", Seconds(0.1, 600), window.seconds, "Seconds of a measured window."
+            "--seconds",
+            Seconds(0.1, 600),
+            window.seconds,
+            "Duration of each measurement, in seconds.",
         ),
         seconds_option(
-            "--warmup", Seconds(0, 600), window.warmup_s, "Seconds of load before the first one."
+            "--warmup",
+            Seconds(0, 600),
+            window.warmup_s,
+            "Seconds of warm-up load before the first measurement.",
         ),
         repetitions_option,
         click.option(
             "--tune",
             multiple=True,
             metavar="SYSTEM.NAME=VALUE",
-            help="Replaces a value shown below the table, as in dbos.workers=2; may be repeated.",
+            help="Override a tuning setting shown below the results, such as dbos.workers=2; "
+            "may be repeated.",
         ),
         click.option(
             "--search",
@@ -132,6 +142,6 @@ def hold_contest(
         rows = run_contest(plan, partial(click.echo, err=True))
     if not rows:
         raise click.ClickException(
-            "nothing was measured: every system was left out, or lacks these workloads"
+            "nothing was measured: every system was skipped or does not support these workloads"
         )
     keep(given["json"], rows)

@@ -23,12 +23,14 @@ from bench.scenarios.queue_length import QueueLengthPlan, run_queue_length
 
 
 @measurement("idle", "--partitions 64 --seconds 10")
-@seconds_option("--seconds", Seconds(0, min_open=True), 20.0, "Length of the measured window.")
+@seconds_option(
+    "--seconds", Seconds(0, min_open=True), 20.0, "Duration of the measurement, in seconds."
+)
 @seconds_option(
     "--settle",
     Seconds(0),
     8.0,
-    "Seconds before that, in which the nodes store their first entries.",
+    "Seconds to let the nodes settle before the measurement.",
 )
 @cluster_options
 def idle(
@@ -52,7 +54,7 @@ def idle(
     type=click.IntRange(10),
     default=10_000,
     metavar="N",
-    help="Operations with many tasks; a single task makes a tenth of them.",
+    help="Number of operations in the concurrent test; the single-task test runs a tenth as many.",
 )
 @repetitions_option
 @cluster_options
@@ -82,7 +84,7 @@ def client_cost(
     default="1000,1000000",
     metavar="N,...",
     callback=numbers(1, 100_000_000),
-    help="Messages in the queues; the first alone, then all of them alternating.",
+    help="Queue lengths in messages. The first is measured alone, then all are measured in turn.",
 )
 @click.option(
     "--outstanding",
@@ -92,10 +94,16 @@ def client_cost(
     help="Operations in flight.",
 )
 @seconds_option(
-    "--seconds", Seconds(0, min_open=True), QueueLengthPlan.seconds, "Seconds of a measured window."
+    "--seconds",
+    Seconds(0, min_open=True),
+    QueueLengthPlan.seconds,
+    "Duration of each measurement, in seconds.",
 )
 @seconds_option(
-    "--warmup", Seconds(0), QueueLengthPlan.warmup_s, "Seconds of load before the measurement."
+    "--warmup",
+    Seconds(0),
+    QueueLengthPlan.warmup_s,
+    "Seconds of warm-up load before the measurement.",
 )
 @value_bytes_option
 @repetitions_option
@@ -116,7 +124,7 @@ def queue_length(
 ) -> None:
     """Compare the throughput of long and short queues.
 
-    Dequeues and acknowledges with so many messages in the queue, while as many are put back.
+    Dequeues and acknowledges messages at each of --lengths, refilling the queue at the same rate.
     """
     plan = QueueLengthPlan(
         lengths=lengths,

@@ -17,18 +17,26 @@ from bench.harness.progress import Progress
 
 @measurement("damage", "--trials 200 --json damage.json")
 @click.option(
-    "--trials", type=click.IntRange(1, 100_000), default=80, metavar="N", help="Up to 100000."
+    "--trials",
+    type=click.IntRange(1, 100_000),
+    default=80,
+    metavar="N",
+    help="Number of trials, up to 100000.",
 )
-@click.option("--seed", type=click.IntRange(0), default=0, metavar="N", help="Of the first trial.")
-@click.option("--real", is_flag=True, help="Run `flo node` in place of embedded nodes.")
+@click.option(
+    "--seed", type=click.IntRange(0), default=0, metavar="N", help="Random seed of the first trial."
+)
+@click.option("--real", is_flag=True, help="Run `flo node` processes instead of embedded nodes.")
 @click.option(
     "--jobs",
     type=click.IntRange(1, 32),
     default=4,
     metavar="N",
-    help="Clusters that run at a time, up to 32.",
+    help="Number of clusters to run in parallel, up to 32.",
 )
-@click.option("--resume", is_flag=True, help="Skip the seeds that the file of --json has.")
+@click.option(
+    "--resume", is_flag=True, help="Skip the seeds that already have results in the --json file."
+)
 @click.option(
     "--logs",
     type=click.Path(exists=True, file_okay=False, writable=True, path_type=Path),
@@ -48,13 +56,13 @@ def damage(
     directory: Path | None,
     json: Path | None,
 ) -> None:
-    """Damage a file on one of three nodes, and check every answer and a backup.
+    """Damage a file on one of three nodes, then check every response and a backup.
 
     Each trial has a flipped bit, a zeroed or stale block, a truncated or deleted file, or an old
     copy of the directory. A second node lags, and the seed chooses the start order.
 
-    Exit code 1 means a wrong answer, a lost write, a bad backup or no recovery. Damage that one
-    disk cannot detect is counted separately.
+    Exit code 1 means a wrong response, a lost write, a bad backup or a failed recovery. Damage that
+    a node cannot detect from its own disk is counted separately.
     """
     results = _resumed(json, real=real) if resume else []
     seeds = sorted(set(range(seed, seed + trials)) - {each.seed for each in results})
@@ -79,7 +87,7 @@ def damage(
     print(table(results))
     if failed := sum(each.is_failure for each in results):
         raise click.ClickException(
-            f"{failed} failed: repeat one with --seed N --trials 1 --logs DIR"
+            f"{failed} trials failed: repeat one with --seed N --trials 1 --logs DIR"
         )
 
 
@@ -94,8 +102,10 @@ def _resumed(path: Path | None, *, real: bool) -> list[Result]:
         results = [Result(**row) for row in document["rows"]]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise click.UsageError(
-            f"{path} has no results of this command: give another file"
+            f"{path} has no results of this command: pass another file"
         ) from error
     if was_real != real:
-        raise click.UsageError(f"{path} has the other kind of nodes: change --real or --json")
+        raise click.UsageError(
+            f"{path} was recorded with a different --real setting: change --real or --json"
+        )
     return results

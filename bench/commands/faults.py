@@ -31,12 +31,12 @@ from bench.scenarios.report import endurance_table, recovery_tables, write_betwe
 @click.option(
     "--freeze",
     is_flag=True,
-    help="Stop the node with SIGSTOP, so that its connections stay open, and continue it later.",
+    help="Freeze the node with SIGSTOP instead of killing it, so that its connections stay open.",
 )
 @click.option(
     "--client",
     is_flag=True,
-    help="Write with Flo's client, which sends to the failing node itself.",
+    help="Write through Flo's client, which connects directly to the node that fails.",
 )
 @cluster_options
 def failover(
@@ -52,8 +52,8 @@ def failover(
 ) -> None:
     """Measure how long writes stall after a node is killed or frozen.
 
-    One node after the other is killed with kill -9 and started again. A trial's value is the gap
-    between two acknowledgements of the slowest partition that the node led.
+    Kills each node in turn with kill -9 and restarts it. Each trial reports the longest gap between
+    acknowledged writes on any partition that the node led.
     """
     _needs_a_majority(nodes)
     with cluster_of(nodes, partitions, directory, setting) as cluster:
@@ -94,7 +94,7 @@ def endurance(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Put for minutes under full load.
+    """Measure sustained writes at full load for several minutes.
 
     Throughput, latency, elections, and each node's memory and disk are sampled every second.
     """
@@ -125,27 +125,27 @@ def endurance(
     type=click.IntRange(100),
     default=RecoveryPlan.keys,
     metavar="N",
-    help="Keys stored beforehand.",
+    help="Number of keys to preload.",
 )
 @click.option(
     "--rate",
     type=click.IntRange(1),
     default=RecoveryPlan.rate,
     metavar="N",
-    help="Requests a second of the steady load.",
+    help="Rate of the steady load, in requests per second.",
 )
 @click.option(
     "--missed-writes",
     type=click.IntRange(1),
     default=RecoveryPlan.missed_writes,
     metavar="N",
-    help="Writes that the node misses in the scenario missed.",
+    help="Number of writes while the node is down, in the `missed` scenario.",
 )
 @seconds_option(
     "--window",
     Seconds(0, min_open=True),
     RecoveryPlan.window_s,
-    "Seconds that are measured before, and after.",
+    "Seconds to measure before the failure and after the recovery.",
 )
 @value_bytes_option
 @page_option
@@ -170,11 +170,11 @@ def recovery(
     Also measures the effect on the other nodes' clients, under a steady load.
 
     \b
-    Scenarios, all of them unless some are given; what happens while the node is away:
-      restart   nothing: kill -9, and a start some seconds later
-      missed    the others take many writes
-      rebuild   its system crashes; from level 17 on, this costs no more than a restart
-      repair    its disk is lost
+    Scenarios (default: all):
+      restart   the node is killed with kill -9 and restarted a few seconds later
+      missed    the node misses many writes while it is down
+      rebuild   the node's OS crashes; from level 17 on, this costs no more than a restart
+      repair    the node's disk is lost
     """
     _needs_a_majority(nodes)
     check_page(page, "recovery")
@@ -194,4 +194,6 @@ def recovery(
 
 def _needs_a_majority(nodes: int) -> None:
     if nodes < 3:
-        raise click.UsageError("--nodes: give 3 or more, so that a majority is left")
+        raise click.UsageError(
+            "--nodes must be 3 or more, so that a majority survives the failure of one"
+        )

@@ -26,7 +26,7 @@ _RESULTS = click.Path(exists=True, dir_okay=False, path_type=Path)
 @click.argument("first", type=_RESULTS)
 @click.argument("second", type=_RESULTS)
 def compare(first: Path, second: Path) -> None:
-    """Compare two result files of --json.
+    """Compare two result files written by --json.
 
     Each ratio is SECOND divided by FIRST. Rows that differ by more than 15 % are marked with the
     figure that differs.
@@ -40,22 +40,23 @@ def compare(first: Path, second: Path) -> None:
         header = results["header"]
         click.echo(f"{name}  {path}: commit {header['commit'] or 'unknown'}, {header['begun']}")
     for each in differences(*(results["header"] for _, results in files)):
-        click.echo(f"They were measured differently: {each}")
+        click.echo(f"The two files were measured differently: {each}")
     click.echo(comparison(*rows))
 
 
 @measurement("plot", "old.json new.json --out both.svg", json_shape=_READ)
 @click.argument("files", nargs=-1, required=True, type=_RESULTS, metavar="FILE...")
-@picture_option("--out", "Where to draw: a name that ends in .svg or .png.", required=True)
+@picture_option("--out", "Output file for the chart, ending in .svg or .png.", required=True)
 @click.option(
     "--ratios",
     is_flag=True,
-    help="Draw the ratios of `peers` and `redis` instead, each with its median and range.",
+    help="Plot Flo's ratios to other systems, with median and range, from `peers` or `redis` "
+    "results.",
 )
 def plot(files: tuple[Path, ...], out: Path, *, ratios: bool) -> None:
-    """Draw what --json wrote.
+    """Plot result files written by --json.
 
-    Files of `run` and `peers` together, or one of `endurance` or `scaling`.
+    Accepts several result files of `run` and `peers`, or one of `endurance` or `scaling`.
     """
     try:
         loaded = [(path, load(path)) for path in files]

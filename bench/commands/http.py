@@ -33,7 +33,7 @@ _CONNECTIONS_MAX = 768
     default="1,64",
     metavar="N,...",
     callback=numbers(1, _CONNECTIONS_MAX),
-    help=f"Requests in flight, 1 to {_CONNECTIONS_MAX}; a row for each.",
+    help=f"Numbers of requests in flight, 1 to {_CONNECTIONS_MAX}; one result row for each.",
 )
 @value_bytes_option
 @partial(window_options, default=Window(seconds=2.0, warmup_s=0.25))
@@ -53,7 +53,7 @@ def http(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Measure puts and gets over HTTP, beside Flo's own protocol. About 2 minutes."""
+    """Compare puts and gets over HTTP and over Flo's own protocol. Takes about 2 minutes."""
     systems = (
         over_http(setting, seconds),
         flo(3, 8, setting, "spread"),

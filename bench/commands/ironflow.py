@@ -25,5 +25,5 @@ def ironflow(**given: Unpack[ComparisonOptions]) -> None:
     five    the same with a function of five steps
     """
     if find_spec("ironflow") is None:
-        raise click.ClickException("the SDK is missing: pip install ironflow-py==0.53.0")
+        raise click.ClickException("the Ironflow SDK is missing: pip install ironflow-py==0.53.0")
     hold_contest(SYSTEMS, given, {})

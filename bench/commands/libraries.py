@@ -32,23 +32,23 @@ _COLUMNS = ("accepted", "stalled", "done", "lost", "repeated", "restarts", "seco
     default="all",
     metavar="NAME,...",
     callback=chosen(list(NAMES)),
-    help=f"Some of {', '.join(NAMES)}.",
+    help=f"Job libraries to test, comma-separated: {', '.join(NAMES)}.",
 )
 @click.option(
     "--systems",
     default="all",
     metavar="NAME,...",
     callback=chosen(list(_SYSTEMS)),
-    help=f"Some of {', '.join(_SYSTEMS)}.",
+    help=f"Systems to measure, comma-separated: {', '.join(_SYSTEMS)}.",
 )
 @click.option(
     "--jobs",
     type=click.IntRange(100, 1_000_000),
     default=20_000,
     metavar="N",
-    help="Jobs for each library and system.",
+    help="Number of jobs for each library and system.",
 )
-@seconds_option("--patience", Seconds(1), 150, "Seconds to wait for jobs that are delivered again.")
+@seconds_option("--patience", Seconds(1), 150, "Seconds to wait for redelivered jobs.")
 @place_options
 def libraries(
     *,
@@ -66,11 +66,11 @@ def libraries(
     Some jobs are scheduled, and some stall with a killed worker. Up to an hour.
     """
     if "redis" in systems and (missing := REDIS.missing()):
-        raise click.ClickException(f"{missing}; or give --systems flo")
+        raise click.ClickException(f"{missing}; or pass --systems flo")
     try:
         present = {name: library_of(name) for name in names}
     except NotInstalledError as error:
-        raise click.ClickException(f"{error}; --libraries chooses others") from None
+        raise click.ClickException(f"{error}; choose other libraries with --libraries") from None
     tables = Tables(len(names) * len(systems))
     tables.begin("jobs", {each: each for each in _COLUMNS})
     for (name, library), kind in product(present.items(), systems):

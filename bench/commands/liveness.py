@@ -29,32 +29,40 @@ from bench.peers.etcd import ETCD
     default="all",
     metavar="NAME,...",
     callback=chosen(SYSTEMS),
-    help=f"Some of {', '.join(SYSTEMS)}; or all.",
+    help=f"Systems to measure, comma-separated: {', '.join(SYSTEMS)}; or all.",
 )
 @click.option(
     "--round-trips",
     default="0,50,150,300",
     metavar="MS,...",
     callback=numbers(0, 1_000),
-    help="Between any two nodes, 0 to 1000.",
+    help="Round-trip times to simulate between nodes, 0 to 1000 ms.",
 )
 @click.option(
     "--syncs",
     default="1,100,600,1200",
     metavar="MS,...",
     callback=numbers(1, 2_000),
-    help="Added to each sync of the disk, 1 to 2000.",
+    help="Delays to add to each disk sync, 1 to 2000 ms.",
 )
 @seconds_option(
-    "--seconds", Seconds(0, 3600, min_open=True), Plan.seconds, "In which elections are counted."
+    "--seconds",
+    Seconds(0, 3600, min_open=True),
+    Plan.seconds,
+    "Seconds during which leader elections are counted.",
 )
-@seconds_option("--warmup", Seconds(0, 3600), Plan.warmup_s, "Seconds of load before that.")
+@seconds_option(
+    "--warmup",
+    Seconds(0, 3600),
+    Plan.warmup_s,
+    "Seconds of warm-up load before elections are counted.",
+)
 @click.option(
     "--jobs",
     type=click.IntRange(1, 32),
     default=8,
     metavar="N",
-    help="Clusters that run at a time, up to 32.",
+    help="Number of clusters to run in parallel, up to 32.",
 )
 @click.option(
     "--logs",
@@ -78,22 +86,23 @@ def liveness(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Count elections and time a failover, with distance and slow disks.
+    """Count elections and time a failover with slow networks and disks.
 
-    Each round trip and sync time gets three new nodes of Flo and of etcd, with default settings. A
-    relay delays what nodes send to each other, and strace delays each fsync and fdatasync, both
-    from the start. Clients are not delayed. With --dir /dev/shm no real disk adds its time.
+    Starts new three-node Flo and etcd clusters, with default settings, for each combination of
+    round-trip time and sync delay. From startup, a proxy delays traffic between nodes and strace
+    delays each fsync and fdatasync. Clients are not delayed. Use --dir /dev/shm to exclude the
+    latency of the real disk.
 
-    Once the cluster has settled, each Raft group gets four writes a second, through the nodes in
-    turn. The table has their median latency, and the new terms of all groups as elections.
+    Once the cluster has settled, each Raft group receives four writes per second, through each node
+    in turn. The table shows their median latency, and counts each new Raft term as an election.
 
-    Then the node that leads most groups is killed with kill -9, and each group gets a write every
-    50 ms. Failover lasts until every group has acknowledged one of these. Its bound is 1 s + 6
-    round trips + 4 syncs. Misses are bold; they do not change the exit code. A cluster that has
-    not settled 60 s + 90 syncs after its start is given up. On a busy machine, give fewer --jobs.
+    Then the node that leads the most groups is killed with kill -9, and each group receives a write
+    every 50 ms. Failover ends when every group has acknowledged one. The target is 1 s + 6 round
+    trips + 4 syncs. Missed targets are shown in bold and do not change the exit code. A cluster
+    that has not settled within 60 s + 90 syncs is abandoned. On a busy machine, lower --jobs.
     """
     if "etcd" in systems and (reason := ETCD.missing()):
-        raise click.ClickException(f"{reason}; or give --systems flo")
+        raise click.ClickException(f"{reason}; or pass --systems flo")
     if reason := why_no_slow_syncs():
         raise click.ClickException(reason)
     cells = sorted({Conditions(*each) for each in product(round_trips, syncs)})

@@ -41,13 +41,15 @@ class Measurement(click.Command):
     def invoke(self, ctx: click.Context) -> object:
         flags = ctx.ensure_object(Settings).flags
         if flags.get("client.format") == "json":
-            raise click.UsageError("benches print tables: give --json FILE for their rows", ctx)
+            raise click.UsageError(
+                "benchmarks print only tables: pass --json FILE to save the results as JSON", ctx
+            )
         has_host = "client.host" in flags
         if has_host and not self.takes_host:
             raise _host_refused(ctx)
         if self.takes_host and not has_host and os.environ.get("FLO_HOST"):
             click.echo(
-                "FLO_HOST is not used: without --host the bench starts its own nodes", err=True
+                "FLO_HOST is not used: without --host the benchmark starts its own nodes", err=True
             )
         with ExitStack() as stack:
             stack.enter_context(_terminated_as_interrupted())
@@ -78,8 +80,8 @@ def measurement(
 def _host_refused(ctx: click.Context) -> click.UsageError:
     path = ctx.command_path
     return click.UsageError(
-        f"`{path}` uses no running cluster: benches start their own nodes, which they may kill."
-        f" Leave --host out, or measure your cluster with `{path.rpartition(' ')[0]} run --host`",
+        f"`{path}` cannot use a running cluster: it starts its own nodes, which it may kill. Omit "
+        f"--host, or measure your cluster with `{path.rpartition(' ')[0]} run --host`",
         ctx,
     )
 

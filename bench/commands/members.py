@@ -54,34 +54,36 @@ def _options(pause: str) -> Callable[[_C], _C]:
             type=click.IntRange(2, 100_000),
             default=LoadPlan.rate,
             metavar="N",
-            help="Requests a second, up to 100000: half puts, half gets.",
+            help="Requests per second, up to 100000: half puts, half gets.",
         ),
         click.option(
             "--keys",
             type=click.IntRange(1, 10_000_000),
             default=LoadPlan.keys,
             metavar="N",
-            help="Keys stored beforehand, up to 10000000.",
+            help="Number of keys to preload, up to 10000000.",
         ),
         seconds_option(
             "--window",
             Seconds(0, 3600, min_open=True),
             LoadPlan.window_s,
-            "Seconds of the load alone, before and after a change.",
+            "Seconds of undisturbed load before and after each change to the cluster.",
         ),
         seconds_option("--pause", Seconds(0, 3600), LoadPlan.pause_s, pause),
         value_bytes_option,
         partitions_option,
         page_option,
-        picture_option("--plot", "Draw throughput and latency over time, with the events."),
+        picture_option(
+            "--plot", "Plot throughput and latency over time, with cluster events marked."
+        ),
         place_options,
     )
 
 
 @measurement("members", "--rate 1000 --keys 10000")
-@_options("Seconds for which a killed node is away.")
+@_options("Seconds before a killed node is restarted.")
 def members(**given: Unpack[_Options]) -> None:
-    """Go from 3 to 5 to 3 nodes under load.
+    """Grow a cluster from 3 to 5 nodes and back, under load.
 
     Two nodes join, then two of the initial nodes are removed. During each change a node is killed
     with kill -9 and started again. The exit code is 1 if a write is lost or replicas differ.
@@ -96,21 +98,22 @@ def members(**given: Unpack[_Options]) -> None:
     "--from",
     "former",
     metavar="COMMIT|PYTHON",
-    help="Upgrade from this release, 0.2.0 or later: the Python of another environment, or a"
-    " commit in a clone of the repository. Without it the nodes only restart.",
+    help="Upgrade from this release (0.2.0 or later): the path of another environment's "
+    "Python, or a commit in a clone of the repository. By default the nodes only "
+    "restart.",
 )
 @click.option(
     "--founded-by",
     metavar="COMMIT|PYTHON",
-    help="This release bootstraps the cluster and stores the keys. All nodes then stop at once,"
-    " before the load begins.",
+    help="The release that bootstraps the cluster and preloads the keys. All nodes then stop "
+    "together, before the load begins.",
 )
-@_options("Seconds from one node's readiness to the stop of the next.")
+@_options("Seconds to wait after a node is ready before stopping the next.")
 def rolling(*, former: str | None, founded_by: str | None, **given: Unpack[_Options]) -> None:
     """Restart or upgrade node by node, under load.
 
-    Each of three nodes gets SIGTERM and starts again; the next one follows when /ready says so. An
-    upgrade ends with raising the cluster version. The exit code is 1 if a write is lost or replicas
+    Stops each of three nodes with SIGTERM, restarts it, and waits for /ready before the next. An
+    upgrade ends by raising the cluster version. The exit code is 1 if a write is lost or replicas
     differ.
     """
     name = "rolling-founded" if founded_by else "rolling-upgrade" if former else "rolling"
@@ -154,4 +157,6 @@ def _report(outcome: Outcome, name: str, given: _Options) -> None:
     if plot := given["plot"]:
         draw_outcome(outcome, plot)
     if not is_sound(outcome):
-        raise click.ClickException("a write is lost, a read was wrong, or replicas differ")
+        raise click.ClickException(
+            "consistency check failed: a write was lost, a read was wrong, or replicas differ"
+        )

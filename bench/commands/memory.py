@@ -79,4 +79,6 @@ def memory(
         tables.progress.clear()
         keep(json, tables.rows)
     if failed := [str(row["name"]) for row in tables.rows if row["killed"] or not row["served"]]:
-        raise click.ClickException(f"a node was killed, or nobody served: {'; '.join(failed)}")
+        raise click.ClickException(
+            f"a node was killed, or no request succeeded: {'; '.join(failed)}"
+        )

@@ -79,10 +79,12 @@ def numbers(least: int, most: int) -> _Check:
         try:
             found = tuple(int(part) for part in value.split(","))
         except ValueError:
-            raise click.BadParameter(f"{value!r}: give numbers with commas between them") from None
+            raise click.BadParameter(
+                f"{value!r} is not a comma-separated list of numbers"
+            ) from None
         for each in found:
             if not least <= each <= most:
-                raise click.BadParameter(f"{each}: give {least} to {most}")
+                raise click.BadParameter(f"{each} is out of range: expected {least} to {most}")
         return found
 
     return check
@@ -99,7 +101,9 @@ def chosen(
         found = tuple(dict.fromkeys(value.split(",")))
         for each in found:
             if each not in names:
-                raise click.BadParameter(f"{each!r}: give some of {', '.join(names)}; or all")
+                raise click.BadParameter(
+                    f"unknown value {each!r}: choose from {', '.join(names)}; or all"
+                )
         return found
 
     return check
@@ -108,7 +112,7 @@ def chosen(
 def _writable(_ctx: click.Context, _param: click.Parameter, value: Path | None) -> Path | None:
     """Checked before the run, which takes long."""
     if value is not None and not value.parent.is_dir():
-        raise click.BadParameter(f"there is no directory {value.parent}: make it first")
+        raise click.BadParameter(f"there is no directory {value.parent}: create it first")
     try:
         if value is not None and not value.exists():
             TemporaryFile(dir=value.parent).close()
@@ -120,7 +124,7 @@ def _writable(_ctx: click.Context, _param: click.Parameter, value: Path | None) 
 def _drawable(ctx: click.Context, param: click.Parameter, value: Path | None) -> Path | None:
     if value is not None:
         if value.suffix not in (".svg", ".png"):
-            raise click.BadParameter(f"{value}: give a name that ends in .svg or .png")
+            raise click.BadParameter(f"{value}: the file name must end in .svg or .png")
         try:
             check_can_draw()
         except CannotDrawError as error:
@@ -133,7 +137,9 @@ def _settings(
 ) -> tuple[str, ...]:
     for value in values:
         if not value.startswith("FLO_") or "=" not in value:
-            raise click.BadParameter(f"{value!r}: write it as FLO_LIMITS_LOG_BYTES_MAX=10MiB")
+            raise click.BadParameter(
+                f"{value!r}: expected NAME=VALUE, for example FLO_LIMITS_LOG_BYTES_MAX=10MiB"
+            )
     return values
 
 
@@ -152,19 +158,19 @@ json_option = click.option(
     type=_FILE,
     metavar="FILE",
     callback=_writable,
-    help="Write header and rows to this file too.",
+    help="Also write the results to this JSON file.",
 )
 page_option = click.option(
     "--page",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     metavar="FILE",
-    help="Also write the tables into this page, between its marks.",
+    help="Also write the tables into this Markdown file, between its marker comments.",
 )
 count_option = click.option(
     "--count",
     type=click.IntRange(1),
     metavar="N",
-    help="Measure until so many operations were answered, instead of --seconds.",
+    help="Measure until this many operations have completed, instead of for --seconds.",
 )
 
 repetitions_option = click.option(
@@ -172,7 +178,7 @@ repetitions_option = click.option(
     type=click.IntRange(1),
     default=3,
     metavar="N",
-    help="Repetitions of each row; the median is reported.",
+    help="Repetitions of each measurement; the median is reported.",
 )
 
 
@@ -181,15 +187,15 @@ value_bytes_option = click.option(
     type=click.IntRange(1, VALUE_BYTES_MAX),
     default=128,
     metavar="N",
-    help="Bytes of a value or payload, up to 65536.",
+    help="Value or payload size in bytes, up to 65536.",
 )
 directory_option = click.option(
     "--dir",
     "directory",
     type=click.Path(exists=True, file_okay=False, writable=True, resolve_path=True, path_type=Path),
     metavar="DIR",
-    help="Where the nodes keep their data meanwhile, on the disk that is to be measured;"
-    " without it the system's directory for temporary files.",
+    help="Directory for the nodes' temporary data, on the disk to be measured. By default, "
+    "the system's temporary directory.",
 )
 partitions_option = click.option(
     "--partitions", type=click.IntRange(1, 256), default=8, metavar="N", help="1 to 256."
@@ -200,7 +206,11 @@ def cluster_options(command: _C) -> _C:
     """The options that `cluster_of` needs, and --json."""
     command = partitions_option(place_options(command))
     return click.option(
-        "--nodes", type=click.IntRange(1, 9), default=3, metavar="N", help="Usually 1, 3 or 5."
+        "--nodes",
+        type=click.IntRange(1, 9),
+        default=3,
+        metavar="N",
+        help="Number of nodes, usually 1, 3 or 5.",
     )(command)
 
 
@@ -223,11 +233,17 @@ def window_options(command: _C, default: Window = _WINDOW) -> _C:
     """The options that `window_of` needs, and --repetitions."""
     return together(
         seconds_option(
-            "--seconds", Seconds(0, min_open=True), default.seconds, "Seconds of a measured window."
+            "--seconds",
+            Seconds(0, min_open=True),
+            default.seconds,
+            "Duration of each measurement, in seconds.",
         ),
         count_option,
         seconds_option(
-            "--warmup", Seconds(0), default.warmup_s, "Seconds of load before the measurement."
+            "--warmup",
+            Seconds(0),
+            default.warmup_s,
+            "Seconds of warm-up load before the measurement.",
         ),
         repetitions_option,
     )(command)
@@ -237,7 +253,7 @@ def window_of(seconds: float, count: int | None, warmup: float) -> Window:
     """UsageError when both --seconds and --count are given to the command that runs."""
     source = click.get_current_context().get_parameter_source("seconds")
     if count is not None and source is not ParameterSource.DEFAULT:
-        raise click.UsageError("--seconds and --count exclude each other")
+        raise click.UsageError("--seconds and --count cannot be combined")
     return Window(seconds, warmup, count)
 
 
@@ -248,8 +264,8 @@ def told_in_a_sentence() -> Generator[None]:
         yield
     except RanDryError:
         raise click.ClickException(
-            "all that was there was taken: give more --keys (or longer --lengths), fewer --seconds,"
-            " or less --outstanding"
+            "the benchmark ran out of preloaded messages: raise --keys (or --lengths), or lower "
+            "--seconds or --outstanding"
         ) from None
     except (ConnectionError, RuntimeError) as error:
         raise click.ClickException(str(error)) from error

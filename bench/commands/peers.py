@@ -47,8 +47,8 @@ def turn_options(command: _C) -> _C:
             "--retries",
             type=click.IntRange(0, 10_000),
             metavar="N",
-            help="How many rounds of turns a row may repeat because CPU was stolen."
-            "  [default: half of its rounds]",
+            help="Maximum rounds to repeat per measurement when the hypervisor or other "
+            "processes take CPU time.  [default: half of the rounds]",
         ),
     )(command)
 
@@ -63,28 +63,29 @@ def _systems(ctx: click.Context, param: click.Parameter, value: str) -> tuple[st
     default="all",
     metavar="NAME,...",
     callback=_systems,
-    help=f"Some of {', '.join(PEERS)}; all for those that are installed. flo is a second cluster of"
-    " Flo, whose ratios show the error of the measurement.",
+    help=f"Systems to compare with, comma-separated: {', '.join(PEERS)}; or all installed "
+    "ones with `all`. `flo` is a second Flo cluster, which shows the measurement error.",
 )
 @click.option(
     "--release",
     metavar="RELEASE",
-    help="Compare with a second cluster that runs this: the Python of another environment, or a"
-    " commit of the clone. Other systems then take part only if --systems names them.",
+    help="Compare with another Flo release: the path of another environment's Python, or a "
+    "commit in this clone. Other systems are then measured only if --systems names them.",
 )
 @click.option(
     "--operations",
     default="all",
     metavar="NAME,...",
     callback=chosen(list(OPERATIONS)),
-    help=f"Some of {', '.join(OPERATIONS)}; a system that has none like it is left out.",
+    help=f"Operations to measure, comma-separated: {', '.join(OPERATIONS)}. Systems without "
+    "an equivalent operation are skipped.",
 )
 @click.option(
     "--outstanding",
     default="1,64,512",
     metavar="N,...",
     callback=numbers(1, OUTSTANDING_MAX),
-    help="Operations in flight, 1 to 4096; a row for each.",
+    help="Numbers of operations in flight, 1 to 4096; one result row for each.",
 )
 @value_bytes_option
 @window_options
@@ -109,16 +110,16 @@ def peers(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Measure Flo beside other systems.
+    """Compare Flo with other systems.
 
-    etcd, NATS JetStream, RabbitMQ and Redis, as far as they are installed; for the others it prints
-    how to install them. Each is started here, in its most durable form, and stopped again. Servers
-    that run already are left alone. Redis is a single node, which replicates nothing: an upper
-    bound. The others have TLS between their nodes, as Flo has.
+    Measures etcd, NATS JetStream, RabbitMQ and Redis if they are installed, and prints how to
+    install the missing ones. Each is started locally with its most durable settings and stopped
+    afterwards. Servers that are already running are not touched. Redis runs as a single node
+    without replication, so it is an upper bound. The others use TLS between nodes, like Flo.
 
-    All systems of a row are under load together, and take short turns on the machine. A repetition
-    gives each of them --seconds, and yields one ratio; the median and the range are printed. Turns
-    in which the hypervisor or other processes took CPU time are repeated.
+    The systems run under load in short alternating time slices. Each repetition runs every system
+    for --seconds and yields one ratio; the median and range are printed. Slices in which the
+    hypervisor or other processes took CPU time are repeated.
     """
     window = window_of(seconds, count, warmup)
     source = click.get_current_context().get_parameter_source("systems")
@@ -134,9 +135,11 @@ def peers(
             except NoSuchProgramError as error:
                 raise click.BadParameter(str(error), param_hint="--release") from error
             other = flo(nodes, partitions, setting, program=program)
-            present.append(replace(other, name="flo-peer", about=f"the same, running {release}"))
+            present.append(
+                replace(other, name="flo-peer", about=f"a second Flo cluster, running {release}")
+            )
         elif "flo" in systems:
-            present.append(replace(ours, name="flo-peer", about="the same"))
+            present.append(replace(ours, name="flo-peer", about="a second, identical Flo cluster"))
         if not present:
             complain("none of these systems is installed, so Flo is measured alone")
         plan = ComparisonPlan(

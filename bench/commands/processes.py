@@ -31,15 +31,17 @@ _SPREAD = {
     type=click.IntRange(1, _PARTITIONS),
     default=4,
     metavar="N",
-    help="Members of the single machine: each power of two up to N.",
+    help="Maximum node processes on one machine; each power of two up to N is measured.",
 )
-@seconds_option("--seconds", Seconds(0, 3600, min_open=True), 6.0, "Seconds of a measured window.")
+@seconds_option(
+    "--seconds", Seconds(0, 3600, min_open=True), 6.0, "Duration of each measurement, in seconds."
+)
 @click.option(
     "--kills",
     type=click.IntRange(0, 100),
     default=3,
     metavar="N",
-    help="How often one of three machines is killed.",
+    help="Number of times that one of three machines is killed.",
 )
 @place_options
 def processes(
@@ -51,10 +53,10 @@ def processes(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Measure `flo node --processes`: the spread of CPU time, and the loss of a machine.
+    """Measure CPU balance and failover with `flo node --processes`.
 
-    One machine with 16 partitions gets puts of 128 bytes, 512 at a time. Then one of three machines
-    with two members each is killed, while Flo's client writes to all partitions.
+    Sends 128-byte puts, 512 at a time, to one machine with 16 partitions. Then kills one of three
+    machines with two node processes each, while Flo's client writes to all partitions.
     """
     counts = [1 << each for each in range(most.bit_length())]
     tables = Tables(len(counts) + kills)

@@ -37,16 +37,25 @@ _REBUILT = {"App": "app", "App, 1,000 states": "app-keys", "SDK": "sdk"}
 
 
 @measurement("projections", "--parts projections --events 5000")
-@click.option("--parts", default="all", callback=chosen(_PARTS), help=", ".join(_PARTS) + ".")
+@click.option(
+    "--parts",
+    default="all",
+    callback=chosen(_PARTS),
+    help=f"Measurements to run, comma-separated: {', '.join(_PARTS)}.",
+)
 @click.option(
     "--events",
     type=click.IntRange(10),
     default=20_000,
     metavar="N",
-    help="Events for measuring a rate.",
+    help="Number of events in each throughput measurement.",
 )
 @click.option(
-    "--outstanding", type=click.IntRange(1, 1024), default=64, metavar="N", help="Emits in flight."
+    "--outstanding",
+    type=click.IntRange(1, 1024),
+    default=64,
+    metavar="N",
+    help="Number of emit requests in flight.",
 )
 @click.option(
     "--subscribers", type=click.IntRange(1, 1000), default=100, metavar="N", help="1 to 1000."
@@ -56,9 +65,9 @@ _REBUILT = {"App": "app", "App, 1,000 states": "app-keys", "SDK": "sdk"}
     type=click.IntRange(10),
     default=1_000_000,
     metavar="N",
-    help="Events of a rebuild.",
+    help="Number of events to rebuild a projection from.",
 )
-@minutes_option("--minutes-max", 20.0, "Time limit of the whole bench, in minutes.")
+@minutes_option("--minutes-max", 20.0, "Time limit for the whole benchmark, in minutes.")
 @cluster_options
 def projections(
     *,
@@ -74,9 +83,9 @@ def projections(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Measure events into a projection and to subscribers, and a rebuild at two sizes."""
+    """Measure event delivery to projections and subscribers, and projection rebuilds."""
     if find_spec("ironflow") is None:
-        raise click.ClickException("the SDK is missing: pip install ironflow-py==0.53.0")
+        raise click.ClickException("the Ironflow SDK is missing: pip install ironflow-py==0.53.0")
     from bench.sourcing import measure
 
     steps = (len(_PROJECTIONS), len(_SUBSCRIBERS), 2 * len(_REBUILT))
@@ -111,7 +120,8 @@ def projections(
             uvloop.run(asyncio.wait_for(run(), 60 * minutes_max))
         except TimeoutError:
             raise RuntimeError(
-                f"not done after {minutes_max:g} minutes: give fewer events"
+                f"the benchmark timed out after {minutes_max:g} minutes: use fewer events, or "
+                "raise --minutes-max"
             ) from None
         finally:
             tables.progress.clear()

@@ -36,21 +36,22 @@ _CONNECTIONS_MAX = 1_000
     default="all",
     metavar="NAME,...",
     callback=chosen(list(all_systems())),
-    help=f"Some of {', '.join(all_systems())}; flo is always measured.",
+    help=f"Systems to measure, comma-separated: {', '.join(all_systems())}; flo is always "
+    "measured.",
 )
 @click.option(
     "--operations",
     default="all",
     metavar="NAME,...",
     callback=chosen(list(OPERATIONS)),
-    help=f"Some of {', '.join(OPERATIONS)}.",
+    help=f"Operations to measure, comma-separated: {', '.join(OPERATIONS)}.",
 )
 @click.option(
     "--outstanding",
     default="1,64,512",
     metavar="N,...",
     callback=numbers(1, _CONNECTIONS_MAX),
-    help=f"Commands in flight, 1 to {_CONNECTIONS_MAX}; a row for each.",
+    help=f"Numbers of commands in flight, 1 to {_CONNECTIONS_MAX}; one result row for each.",
 )
 @value_bytes_option
 @partial(window_options, default=Window(seconds=1.25, warmup_s=0.25))
@@ -74,9 +75,9 @@ def redis(
 ) -> None:
     """Measure Redis commands on Flo and on Redis.
 
-    Three nodes of Flo, one Redis that syncs every write, and a Redis with a replica and WAIT 1 take
-    turns, as in `peers`. Each outstanding command has its own connection, except in pipelines.
-    About 8 minutes.
+    Compares three Flo nodes, one Redis server that syncs every write, and Redis with a replica and
+    WAIT 1, in alternating time slices as in `peers`. Each outstanding command has its own
+    connection, except in pipelines. Takes about 8 minutes.
     """
     cases = tuple(
         Case(operation, number)
@@ -108,10 +109,14 @@ def redis(
     default="all",
     metavar="NAME,...",
     callback=chosen(CLIENTS),
-    help=f"Some of {', '.join(CLIENTS)}.",
+    help=f"Redis clients to test, comma-separated: {', '.join(CLIENTS)}.",
 )
 @click.option(
-    "--trials", type=click.IntRange(1, 100), default=5, metavar="N", help="Kills for each table."
+    "--trials",
+    type=click.IntRange(1, 100),
+    default=5,
+    metavar="N",
+    help="Number of node kills for each configuration.",
 )
 @place_options
 def redis_failover(
@@ -124,8 +129,8 @@ def redis_failover(
 ) -> None:
     """Measure how long Sentinel clients stall after kill -9 of their node.
 
-    Each trial has three new nodes, and all clients work at once. The second table has an API key
-    and TLS. The clients are installed on first use. About 2 minutes.
+    Each trial starts three new nodes and runs all clients concurrently. A second table shows the
+    results with an API key and TLS. The clients are installed on first use. Takes about 2 minutes.
     """
     with told_in_a_sentence():
         keep(json, measure(clients, trials, directory, setting))

@@ -46,35 +46,35 @@ _EPILOG = "\b\nOperations:\n" + "\n".join(
     default="put,get",
     metavar="NAME,...",
     callback=chosen(list(WORKLOADS)),
-    help="Names of the list below; all for all of them.",
+    help="Operations to measure, comma-separated, from the list below; or all.",
 )
 @click.option(
     "--clients",
     default="leaders,spread",
     metavar="WHERE,...",
     callback=chosen(["leaders", "spread"]),
-    help="Send to the leader of a partition, or to all nodes alike.",
+    help="Send requests to each partition's leader, or spread them over all nodes.",
 )
 @click.option(
     "--outstanding",
     default="1,64,512",
     metavar="N,...",
     callback=numbers(1, OUTSTANDING_MAX),
-    help="Operations in flight, 1 to 4096; a row for each.",
+    help="Numbers of operations in flight, 1 to 4096; one result row for each.",
 )
 @click.option(
     "--value-bytes",
     default="128",
     metavar="N,...",
     callback=numbers(1, VALUE_BYTES_MAX),
-    help="Bytes of a value or payload, up to 65536; rows for each.",
+    help="Value or payload sizes in bytes, up to 65536; each is measured separately.",
 )
 @click.option(
     "--keys",
     type=click.IntRange(100),
     metavar="N",
-    help="How many there are, and how many payloads to take.  [default: 100000, but at most"
-    " 256 MiB; more payloads when they are taken too soon]",
+    help="Number of keys, messages or records to preload.  [default: 100000, but at most 256 "
+    "MiB; more if consumers run out]",
 )
 @window_options
 @cluster_options
@@ -100,19 +100,17 @@ def run(
     json: Path | None,
     plot: Path | None,
 ) -> None:
-    """Measure operations of all kinds.
+    """Measure key-value, queue and stream operations.
 
-    A closed loop keeps a fixed number of operations in flight. A row says how many succeeded in a
-    second, how long one took, and CPU seconds for 1,000 of them: of all nodes, and of the load
-    generator, which shares the machine with them. `units` is that of the nodes by a loop that is
-    timed around each repetition, so that machines and hours compare; `unit s` is what the loop
-    took. `others` is how many cores something else used meanwhile: figures from a busy machine are
-    not comparable.
+    A closed loop keeps a fixed number of operations in flight. Each row shows throughput, latency,
+    and CPU seconds per 1,000 operations, both for all nodes together and for the load generator on
+    the same machine. `units` is the nodes' CPU time divided by that of a calibration loop (`unit
+    s`), for comparing results across machines and runs. `others` is the number of cores that other
+    processes used: results from a busy machine are not comparable.
 
-    With the option --host it puts that cluster under full load instead of starting one; FLO_HOST
-    and --config never choose a cluster. It writes under a random prefix in the namespace flo-bench,
-    or that of --namespace, and deletes this data afterwards. Queues and streams need a key with the
-    admin permission.
+    With --host, puts that cluster under full load instead of starting one; FLO_HOST and --config
+    never select a cluster. Data is written under a random prefix in the namespace flo-bench (or
+    --namespace) and deleted afterwards. Queues and streams need an API key with admin permission.
     """
     plan = RunPlan(
         operations,
@@ -129,8 +127,8 @@ def run(
     else:
         if settings.key_flags or settings.config_file or settings.flags.keys() - {"client.format"}:
             raise click.UsageError(
-                "options of a client, such as a key, TLS or --config, are for a running cluster:"
-                " name it with --host, or leave them out"
+                "client options such as an API key, TLS or --config apply only to a running "
+                "cluster: name it with --host, or omit them"
             )
         with cluster_of(nodes, partitions, directory, setting) as cluster:
             rows = _measure(cluster, plan, json)
@@ -159,7 +157,8 @@ def _on_users_cluster(settings: Settings, plan: RunPlan, json: Path | None) -> l
     for name, option in _OF_OWN_NODES.items():
         if ctx.get_parameter_source(name) is not ParameterSource.DEFAULT:
             raise click.UsageError(
-                f"{option} is for nodes that the bench starts: leave it out, or --host"
+                f"{option} applies only to nodes that the benchmark starts: omit either it or "
+                "--host"
             )
     with (
         told_in_a_sentence(),

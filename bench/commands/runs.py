@@ -18,12 +18,13 @@ from bench.runs.systems import SYSTEMS
 @measurement("runs", "--systems flo,celery --workloads job")
 @contest_options(SYSTEMS, WORKLOADS, Window(3.0, 1.5))
 def runs(**given: Unpack[ComparisonOptions]) -> None:
-    """Measure jobs and functions beside Celery and DBOS.
+    """Compare jobs and functions with Celery and DBOS.
 
-    These are installed from PyPI, apart, the first time. Celery needs redis-server on the PATH,
-    DBOS needs initdb and postgres. Both servers are single nodes, which replicate nothing;
-    celery-flo and celery-wait are Celery on Flo, and on a Redis with a replica. flo runs
-    `flo worker`, and flo-library client.new_worker. Only these have the CPU-bound workload cpu.
+    The first run installs both from PyPI into separate environments. Celery needs redis-server on
+    the PATH, and DBOS needs initdb and postgres. Both servers run as single nodes without
+    replication. Among --systems, celery-flo is Celery on Flo, and celery-wait is Celery on Redis
+    with a replica; flo uses `flo worker`, and flo-library uses client.new_worker. Only the last two
+    support the CPU-bound workload `cpu`.
     """
     hold_contest(SYSTEMS, given, {})
 
@@ -34,7 +35,7 @@ def runs(**given: Unpack[ComparisonOptions]) -> None:
     type=click.IntRange(1, 10_000_000),
     default=100_000,
     metavar="N",
-    help="Sleeping runs.",
+    help="Number of sleeping runs.",
 )
 @seconds_option(
     "--idle",
@@ -46,7 +47,7 @@ def runs(**given: Unpack[ComparisonOptions]) -> None:
     "--due-in",
     Seconds(0.1, 86_400),
     None,
-    "Seconds from the last start to the due time; estimated if not given.",
+    "Seconds from starting the last run until all runs wake up; estimated by default.",
 )
 @cluster_options
 def sleepers(
@@ -60,7 +61,7 @@ def sleepers(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Measure many sleeping runs that are due at once.
+    """Measure many sleeping runs that wake at the same time.
 
     It shows their log entries and disk space while they sleep, and how long they take to wake.
     """
@@ -75,7 +76,7 @@ def sleepers(
     type=click.IntRange(FAILING_EVERY, 10_000_000),
     default=100_000,
     metavar="N",
-    help="Finished runs, of which every tenth has failed.",
+    help="Number of finished runs to create; one in ten is a failed run.",
 )
 @cluster_options
 def find(

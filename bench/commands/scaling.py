@@ -40,7 +40,7 @@ def _points_options(command: _C) -> _C:
             default=",".join(map(str, each.points)),
             metavar="N,...",
             callback=numbers(each.least, each.most),
-            help=f"How many {each.about}.",
+            help=f"Numbers of {each.about}.",
         )(command)
     return command
 
@@ -55,21 +55,26 @@ def _points_options(command: _C) -> _C:
     type=click.IntRange(1, 9),
     default=ScalingPlan.nodes,
     metavar="N",
-    help="Of each cluster, where nodes are not what grows.",
+    help="Nodes per cluster, except when scaling the number of nodes.",
 )
 @click.option(
     "--cluster-partitions",
     type=click.IntRange(1, 256),
     default=ScalingPlan.partitions,
     metavar="N",
-    help=f"Of each cluster; but {NODES_PARTITIONS} where nodes grow, 1 with long queues and"
-    " streams.",
+    help=f"Partitions per cluster. Scaling the nodes always uses {NODES_PARTITIONS}, and "
+    "scaling queue or stream length uses 1.",
 )
 @seconds_option(
-    "--seconds", Seconds(0, min_open=True), Window.seconds, "Seconds of a measured window."
+    "--seconds",
+    Seconds(0, min_open=True),
+    Window.seconds,
+    "Duration of each measurement, in seconds.",
 )
 @count_option
-@seconds_option("--warmup", Seconds(0), Window.warmup_s, "Seconds of load before the measurement.")
+@seconds_option(
+    "--warmup", Seconds(0), Window.warmup_s, "Seconds of warm-up load before the measurement."
+)
 @seconds_option(
     "--idle", Seconds(0, min_open=True), 3.0, "Seconds without load, to see what idle nodes use."
 )
@@ -78,7 +83,7 @@ def _points_options(command: _C) -> _C:
     type=click.IntRange(1),
     default=1,
     metavar="N",
-    help="Repetitions of each row; the median is reported.",
+    help="Repetitions of each measurement; the median is reported.",
 )
 @page_option
 @picture_option("--plot", "Draw throughput, latency, memory and idle CPU over each dimension.")
@@ -103,10 +108,10 @@ def scaling(
     """Measure throughput, latency, memory and CPU time as sizes grow.
 
     \b
-    Dimensions, all of them unless some are given (about 20 minutes on two cores):
+    Dimensions (default: all, which takes about 20 minutes on two cores):
       nodes, partitions, keys, value-bytes, connections, queue-length, stream-length
-    Each point has a cluster of its own, but for keys and connections. From the puts of
-    value-bytes it is calculated what a command, a log entry, a byte and a turn cost.
+    Each size uses a new cluster, except for keys and connections. The value-bytes results
+    yield the CPU cost per command, log entry, byte and event loop iteration.
     """
     chosen = [name for name in DIMENSIONS if name in (dimensions or DIMENSIONS)]
     for name in (*chosen, *([MODEL] if "value-bytes" in chosen else [])):

@@ -46,33 +46,33 @@ def _mb_option(name: str, default: int, text: str) -> Callable[[_C], _C]:
 
 
 @measurement("storage", "--mb 2000 --rows rest,start")
-@_mb_option("--mb", StoragePlan.mb, "MB of values in the state.")
+@_mb_option("--mb", StoragePlan.mb, "Total size of the stored values, in MB.")
 @click.option(
     "--rows",
     callback=lambda ctx, param, text: () if text is None else chosen(list(_ROWS))(ctx, param, text),
     metavar="NAMES",
-    help=f"Some of {', '.join(ROWS)} (the default) and {', '.join(MEMORY_ROWS)} (the default with"
-    " --memory-mb); or all.",
+    help=f"Measurements to run, comma-separated: {', '.join(ROWS)} (the default) and "
+    f"{', '.join(MEMORY_ROWS)} (the default with --memory-mb); or all.",
 )
 @click.option(
     "--memory-mb",
     type=click.IntRange(200, _MB_MAX),
     metavar="N",
-    help="Limit the memory of each node, with its page cache, by a new cgroup.",
+    help="Limit each node's memory, including page cache, with a new cgroup.",
 )
 @click.option(
     "--cgroup",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
     metavar="DIR",
-    help="The parent of those cgroups; without it the cgroup of this command.",
+    help="Parent cgroup for --memory-mb. By default, this command's cgroup.",
 )
-@_mb_option("--hot-mb", StoragePlan.hot_mb, "MB that are put to 64 keys.")
-@_mb_option("--away-mb", StoragePlan.away_mb, "MB that are put while a node is down.")
+@_mb_option("--hot-mb", StoragePlan.hot_mb, "MB to write by repeatedly overwriting 64 keys.")
+@_mb_option("--away-mb", StoragePlan.away_mb, "MB to write while a node is down.")
 @seconds_option(
     "--seconds",
     Seconds(0.1),
     StoragePlan.seconds,
-    "Seconds of load in a window, and before a power cut.",
+    "Seconds of load per measurement, and before a simulated power cut.",
 )
 @seconds_option(
     "--rest", Seconds(0), StoragePlan.rest_s, "Seconds without load before the disk is measured."
@@ -82,12 +82,13 @@ def _mb_option(name: str, default: int, text: str) -> Callable[[_C], _C]:
     type=click.IntRange(1),
     default=StoragePlan.repetitions,
     metavar="N",
-    help="Repetitions of the rows cpu, start and again.",
+    help="Repetitions of the `cpu`, `start` and `again` measurements.",
 )
 @click.option(
     "--release",
     metavar="RELEASE",
-    help="What the nodes run: the Python of another environment, or a commit of the clone.",
+    help="Flo release to measure: the path of another environment's Python, or a commit in "
+    "this clone.",
 )
 @place_options
 def storage(
@@ -108,10 +109,10 @@ def storage(
 ) -> None:
     """Measure disk use and recovery at a given size.
 
-    Fills three nodes with values of 4 kB, and prints each figure beside its target.
+    Fills three nodes with 4 kB values, and prints each result next to its target.
     """
     if cgroup is not None and memory_mb is None:
-        raise click.UsageError("--cgroup sets no limit by itself: give --memory-mb too")
+        raise click.UsageError("--cgroup sets no limit by itself: pass --memory-mb too")
     rows = rows or tuple(ROWS if memory_mb is None else MEMORY_ROWS)
     plan = StoragePlan(mb, hot_mb, away_mb, seconds, rest, repetitions)
     runs: list[tuple[int, StoragePlan, _Steps]] = []
@@ -146,8 +147,8 @@ def _limit_memory(stack: ExitStack, parent: Path | None, mb: int) -> dict[int, t
         return stack.enter_context(limits)
     except OSError as error:
         raise click.ClickException(
-            f"all rows are skipped, because memory cannot be limited here ({error}): give --cgroup"
-            " with a cgroup that is delegated to you, or leave --memory-mb out"
+            f"all measurements are skipped, because memory cannot be limited here ({error}): pass "
+            "--cgroup with a cgroup that is delegated to you, or omit --memory-mb"
         ) from error
 
 
@@ -162,8 +163,8 @@ def _check_space(scratch: Path, mb: int) -> None:
     needed, free = round(_NODES * (1.3 * mb + 400)), shutil.disk_usage(scratch).free // MB
     if free < needed:
         raise click.ClickException(
-            f"the nodes need at least {needed:,} MB, and {scratch.parent} has {free:,} MB free:"
-            " give a lower --mb, or another --dir"
+            f"the nodes need at least {needed:,} MB, but {scratch.parent} has {free:,} MB free: "
+            "pass a lower --mb or another --dir"
         )
 
 
@@ -178,7 +179,7 @@ def _run(lab: StorageBench, steps: _Steps) -> None:
             lab.cluster.start(node)
         uvloop.run(measure())
     except (RuntimeError, OSError, FloError) as error:
-        why = str(error) or "a node does not answer"
+        why = str(error) or "a node is not responding"
         raise RuntimeError("\n".join([why, *last_words(lab.cluster)])) from error
     finally:
         lab.cluster.__exit__(None, None, None)

@@ -28,7 +28,7 @@ _PARTS = ("waiting", "deploys")
 @measurement("workflows", "--systems flo --workloads steps")
 @contest_options(SYSTEMS, WORKLOADS, Window(2.0, 1.0))
 def workflows(**given: Unpack[ComparisonOptions]) -> None:
-    """Measure workflow steps and events beside DBOS, Temporal and Restate.
+    """Compare workflow steps and events with DBOS, Temporal and Restate.
 
     \b
     steps   a workflow of ten actions, in the workflow's partition
@@ -37,16 +37,20 @@ def workflows(**given: Unpack[ComparisonOptions]) -> None:
     start   a run without steps, whose caller waits for its result
     event   an event that starts a run, until that run is completed
 
-    The first three count steps; their latency is that of all ten. The other systems are single
-    nodes, and are installed apart the first time. DBOS needs initdb and postgres on the PATH,
-    Temporal needs micromamba, and Restate npm.
+    For the first three workloads, throughput counts steps and latency covers all ten. The other
+    systems run as single nodes and are installed into separate environments on first use. DBOS
+    needs initdb and postgres on the PATH, Temporal needs micromamba, and Restate needs npm.
     """
     if given["partitions"] == 1 and "apart" in given["workloads"]:
         raise click.UsageError(
-            "'apart' needs two homes: give more --partitions, or other --workloads"
+            "the workload 'apart' needs at least two partitions: raise --partitions, or choose "
+            "other --workloads"
         )
     if "restate" in given["systems"] and any("restate.workers=" in each for each in given["tune"]):
-        raise click.BadParameter("Restate calls one worker: leave it out", param_hint="--tune")
+        raise click.BadParameter(
+            "restate.workers cannot be changed: this benchmark runs Restate with one worker",
+            param_hint="--tune",
+        )
     hold_contest(SYSTEMS, given, STEPS_BY_WORKLOAD)
 
 
@@ -56,38 +60,40 @@ def workflows(**given: Unpack[ComparisonOptions]) -> None:
     default="all",
     metavar="NAME,...",
     callback=chosen(_PARTS),
-    help=f"Some of {', '.join(_PARTS)}.",
+    help=f"Measurements to run, comma-separated: {', '.join(_PARTS)}.",
 )
 @click.option(
     "--count",
     type=click.IntRange(1, 10_000_000),
     default=100_000,
     metavar="N",
-    help="Waiting workflows.",
+    help="Number of waiting workflows.",
 )
 @seconds_option(
     "--idle",
     Seconds(0.1, 3600),
     15.0,
-    "Seconds of an idle window, without these workflows and with them.",
+    "Seconds to measure the idle cluster, both without and with waiting workflows.",
 )
 @click.option(
     "--kib",
     type=click.IntRange(1, 300),
     default=250,
     metavar="N",
-    help="The size of a deployed file, 1 to 300.",
+    help="Size of each deployed workflow definition, 1 to 300 KiB.",
 )
 @click.option(
-    "--rate", type=click.IntRange(200, 100_000), default=1000, metavar="N", help="Puts a second."
+    "--rate", type=click.IntRange(200, 100_000), default=1000, metavar="N", help="Puts per second."
 )
-@seconds_option("--seconds", Seconds(0.1, 600), 3.0, "Of a window of puts.")
+@seconds_option(
+    "--seconds", Seconds(0.1, 600), 3.0, "Duration of each put latency measurement, in seconds."
+)
 @click.option(
     "--rounds",
     type=click.IntRange(1, 100),
     default=6,
     metavar="N",
-    help="Windows with deployments, each after one without.",
+    help="Number of measurements during deployments, each preceded by a baseline.",
 )
 @cluster_options
 def workflow_costs(

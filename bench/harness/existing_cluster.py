@@ -79,9 +79,9 @@ class UsersCluster:
         finally:
             if code != EXIT_OK:
                 click.echo(
-                    f"data of the bench may be left in the namespace {self._settings.namespace}:"
-                    f" delete the keys, queues and streams that begin with {self._prefix} or"
-                    f" {{{self._prefix}",
+                    f"benchmark data may be left in the namespace {self._settings.namespace}: "
+                    f"delete the keys, queues and streams that begin with {self._prefix} or "
+                    f"{{{self._prefix}",
                     err=True,
                 )
         if code:
@@ -95,8 +95,8 @@ class UsersCluster:
         if self.reaches_all:
             return text
         return (
-            f"{text}\nnot all nodes answer at the addresses that they advertise: requests are"
-            " spread over those of --host, and `leaders` is left out"
+            f"{text}\nnot all nodes are reachable at their advertised addresses: requests are "
+            "spread over the --host addresses, and `leaders` is left out"
         )
 
     async def leaders(self) -> dict[int, int]:
@@ -116,7 +116,8 @@ class UsersCluster:
             raise ConnectionError(str(error)) from error
         except TimeoutError:
             raise ConnectionError(
-                f"a partition has had no known leader for {_LEADERS_S} s: `flo doctor` tells why"
+                f"a partition has had no known leader for {_LEADERS_S} s: run `flo doctor` for "
+                "the cause"
             ) from None
 
     def cpu_seconds(self) -> float:
@@ -139,7 +140,7 @@ class UsersCluster:
             given = await self._answering(dict(enumerate(parse_endpoints(self._settings.host))))
             self.addresses = dict(enumerate(given.values()))
         if not self.addresses:
-            raise ConnectionError(f"{self._settings.host} takes no further connection")
+            raise ConnectionError(f"cannot open another connection to {self._settings.host}")
 
     async def _check_rights(self, client: FloClient) -> None:
         """Deletes what is not there: nothing is written that could not be deleted afterwards."""
@@ -149,15 +150,16 @@ class UsersCluster:
             if PERMISSION_NEEDED not in str(error):
                 raise
             raise click.UsageError(
-                f"{error}: give a key that may write, and name its namespace with --namespace"
+                f"{error}: pass an API key with write permission, and its namespace with "
+                "--namespace"
             ) from error
         if self._needs_admin:
             try:
                 await client.stream.delete(self._prefix)
             except UnauthorizedError as error:
                 raise click.UsageError(
-                    "queues and streams could not be deleted afterwards: give a key with admin"
-                    " permission, or only --operations on keys"
+                    "this API key cannot delete the benchmark's queues and streams: pass a key "
+                    "with admin permission, or select only key-value --operations"
                 ) from error
 
     async def _answering(self, addresses: dict[int, tuple[str, int]]) -> dict[int, tuple[str, int]]:

@@ -74,7 +74,8 @@ def _installed(name: str, command: Sequence[str]) -> Path:
         lock = (parent / f"{name}.lock").open("w")
     except OSError as error:
         raise NotInstalledError(
-            f"cannot write to {parent}: {error.strerror}; XDG_CACHE_HOME names another cache"
+            f"cannot write to {parent}: {error.strerror}; set XDG_CACHE_HOME to a writable "
+            "directory"
         ) from None
     with lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -97,7 +98,9 @@ def _install(command: Sequence[str], target: Path) -> None:
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            raise NotInstalledError(f"{target.name}: took over {_INSTALL_TIMEOUT_S} s") from None
+            raise NotInstalledError(
+                f"{target.name}: the installation timed out after {_INSTALL_TIMEOUT_S} s"
+            ) from None
         except FileNotFoundError:
             raise NotInstalledError(f"{command[0]} is not on the PATH") from None
         if ended.returncode:

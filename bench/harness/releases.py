@@ -26,16 +26,16 @@ def find_program(name: str, directory: Path) -> Program:
         return _checked(name, Program((str(Path(name).absolute()), "-P")))
     if not IS_CLONE:
         raise NoSuchProgramError(
-            f"{name!r} is no file, and commits need a clone of the repository: install that release"
-            " into another environment, and give the path of its Python"
+            f"{name!r} is not a file, and commits need a clone of the repository: install that "
+            "release into another environment, and pass the path of its Python"
         )
     git = ["git", "-C", str(ROOT), "archive", "--end-of-options", name, "flo", "cluster"]
     try:
         archive = subprocess.run(git, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError) as error:
         raise NoSuchProgramError(
-            f"{name!r} is neither a file nor a commit of this clone: give the path of another"
-            " environment's Python, or a commit"
+            f"{name!r} is neither a file nor a commit of this clone: pass the path of another "
+            "environment's Python, or a commit"
         ) from error
     directory.mkdir()
     subprocess.run(["tar", "-x", "-C", str(directory)], input=archive, check=True)

@@ -88,7 +88,7 @@ class Servers:
         with suppress(subprocess.TimeoutExpired):
             process.wait(_START_S)
         if process.returncode != 0:
-            raise RuntimeError(f"{label} failed or did not end: {self.log_tail(label)}")
+            raise RuntimeError(f"{label} failed or timed out: {self.log_tail(label)}")
         del self._running[label]
 
     def kill(self, label: str) -> None:
@@ -103,7 +103,7 @@ class Servers:
         """Raises RuntimeError if a process has ended, other than by `kill`."""
         for label, process in self._running.items():
             if label not in self._killed and process.poll() is not None:
-                raise RuntimeError(f"{label} has ended by itself: {self.log_tail(label)}")
+                raise RuntimeError(f"{label} exited unexpectedly: {self.log_tail(label)}")
 
     def _wait_for(self, label: str, is_ready: Callable[[], bool]) -> None:
         deadline = time.monotonic() + _START_S
@@ -128,7 +128,7 @@ class Servers:
             for each in left:
                 _send(each.pid, signal.SIGKILL)
             if time.monotonic() > deadline:
-                raise TimeoutError(f"processes do not end: {[each.pid for each in left]}")
+                raise TimeoutError(f"these processes did not exit: {[each.pid for each in left]}")
             time.sleep(0.01)
 
     def pids(self) -> list[int]:

@@ -82,7 +82,7 @@ def _sockets() -> Iterator[_Socket]:
                 if kind == _DONE:
                     return
                 if kind != _SOCK_DIAG_BY_FAMILY:
-                    raise OSError("the kernel does not tell about its connections")
+                    raise OSError("cannot read TCP connection statistics from the kernel")
                 yield _read(data[at + _MESSAGE.size : at + length])
                 at += _aligned(length)
 

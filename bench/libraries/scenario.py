@@ -109,7 +109,7 @@ class Scenario:
             )
             stalling.start("stall", *self._library.command, given)
             if not self._wait(lambda: self._count("taken") >= jobs):
-                raise RuntimeError(f"a worker takes no jobs: {stalling.log_tail('stall')}")
+                raise RuntimeError(f"a worker is not picking up jobs: {stalling.log_tail('stall')}")
 
     def _start(self, label: str, given: ProgramArguments) -> None:
         self._programs.start(label, *self._library.command, json.dumps(given._asdict()))

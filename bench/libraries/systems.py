@@ -69,5 +69,5 @@ def _master_port(sentinel: int) -> int:
     ):
         link.sendall(encode(b"SENTINEL", b"get-master-addr-by-name", MASTER.encode()))
         if (first := lines.readline()) != b"*2\r\n":
-            raise RuntimeError(f"the Sentinel names no master: {first!r}")
+            raise RuntimeError(f"Sentinel did not return a master address: {first!r}")
         return int([lines.readline() for _ in range(4)][-1])

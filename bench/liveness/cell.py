@@ -128,9 +128,9 @@ def check_delays(name: str, conditions: Conditions, writes: Sequence[Write]) -> 
         took_ms = 1000 * (write.ended - write.begun)
         if write.is_acknowledged and took_ms < conditions.round_trip_ms + conditions.sync_ms:
             raise RuntimeError(
-                f"{name}, {conditions}: a write took only {took_ms:.1f} ms, so a delay is not in"
-                " force. The nodes must sync with fsync or fdatasync, and dial only the given"
-                " addresses"
+                f"{name}, {conditions}: a write took only {took_ms:.1f} ms, so an injected delay "
+                "had no effect. The nodes must sync with fsync or fdatasync, and connect only to "
+                "the configured addresses"
             )
 
 
@@ -154,7 +154,7 @@ class _Cluster:
         deadline = time.monotonic() + FAILOVER_LIMIT_S
         while not all(views := await self._views()):
             if time.monotonic() > deadline:
-                raise RuntimeError(f"{_label(views.index({}))} does not tell its terms")
+                raise RuntimeError(f"{_label(views.index({}))} did not report its Raft terms")
             await asyncio.sleep(_POLL_S)
         return sum(max(view[group].term for view in views) for group in range(self.system.groups))
 

@@ -129,7 +129,7 @@ class _FloConnection:
                 self._writer.write(frame)
         result = await answered
         if result is None or isinstance(result, Refusal):
-            raise ConnectionError(result.message if result else "the connection has ended")
+            raise ConnectionError(result.message if result else "the connection was closed")
         return result
 
     async def close(self) -> None:

@@ -41,7 +41,9 @@ class ConnectOptions:
             transport, greeting = await create_connection(_AuthResponseReader, *address, self.tls)
             try:
                 if self.must_stay and not stays_on_machine(transport):
-                    raise ConnectionError("the cluster's secret needs TLS to leave this machine")
+                    raise ConnectionError(
+                        "sending the cluster's secret to another machine requires TLS"
+                    )
                 transport.write(greeting.codec.request(Auth(self.key.encode()))[1])
                 problem = await greeting.problem
                 if problem is not None:

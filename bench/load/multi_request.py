@@ -252,7 +252,7 @@ async def _fill(stage: TargetCluster, operation: Operation, names: list[bytes], 
             if not missing:
                 return
             await watch(talks, _STOCK_PAUSE_S)
-    raise RuntimeError(f"{missing} batches were refused before the measurement: give less --keys")
+    raise RuntimeError(f"{missing} batches were rejected during preloading: lower --keys")
 
 
 async def _put(

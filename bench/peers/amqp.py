@@ -46,7 +46,7 @@ def cut_frames(data: bytes) -> tuple[list[Frame], bytes]:
         if end >= size:
             break
         if data[end] != _END[0]:
-            raise ValueError("a frame of AMQP does not end where it says")
+            raise ValueError("malformed AMQP frame: no end marker at its declared length")
         frames.append(Frame(kind, channel, data[begin:end]))
         at = end + 1
     return frames, data[at:]

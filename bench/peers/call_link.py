@@ -106,7 +106,7 @@ class CallLink(Link):
         elif kind == http2.SETTINGS and not flags & http2.ACK:
             self._settle(http2.settings_of(payload))
         elif kind == http2.GOAWAY:
-            raise LostError(f"the server ends the connection: {payload[8:].decode()}")
+            raise LostError(f"the server closed the connection: {payload[8:].decode()}")
         elif kind == http2.RST_STREAM and stream in self._begun:
             self._answered.pop(stream, None)
             self._end(stream)
@@ -115,7 +115,9 @@ class CallLink(Link):
 
     def _settle(self, asked: dict[int, int]) -> None:
         if asked.get(http2.HEADER_TABLE_SIZE, _SEND_HEADERS) < _SEND_HEADERS:
-            raise LostError("the server wants a smaller table of headers than all others")
+            raise LostError(
+                "the server requires a smaller HTTP/2 header table than this client supports"
+            )
         window = asked.get(http2.INITIAL_WINDOW_SIZE, self._stream_window)
         for call in self._unsent.values():
             call.window += window - self._stream_window

@@ -162,4 +162,4 @@ async def _watch(links: Sequence[Link], seconds: float) -> None:
         if isinstance(link.error, RanDryError):
             raise RanDryError from link.error
         if link.lost.done():
-            raise LostError(f"a server ended a connection: {link.error}") from link.error
+            raise LostError(f"a server closed a connection: {link.error}") from link.error

@@ -234,7 +234,7 @@ def _missing() -> str | None:
 @contextmanager
 def _start(parent_dir: Path | None) -> Generator[NatsCluster]:
     program = _program()
-    assert program is not None, "asked for without looking what is missing"
+    assert program is not None, "nats-server is not installed"
     with Servers("nats", parent_dir) as servers:
         yield NatsCluster(servers, program)
 
@@ -248,8 +248,8 @@ NATS = Peer(
         "append": "publish to a stream of three replicas in files, and its PubAck",
         "publish": "the same",
         "group": "pull consumer of three replicas: a pull for each record, and each ack confirmed",
-        "pull": "the same, with a pull for each batch",
-        "follow": "as group, with the next pull sent together with the ack",
+        "pull": "pull consumer of three replicas, with a pull for each batch",
+        "follow": "like group, with the next pull sent together with the ack",
     },
     _missing,
     _start,

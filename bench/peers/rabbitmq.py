@@ -106,7 +106,9 @@ class RabbitCluster:
         await self._call(_DECLARE)
         members, leader = self._control("list_queues", "online", "leader").rsplit("\t", 1)
         if members.count("@") != _NODES or _name(0) not in leader:
-            raise StartError(f"RabbitMQ: the queue has {members}, led by {leader}")
+            raise StartError(
+                f"RabbitMQ: the queue has unexpected members {members} or leader {leader}"
+            )
         self._declared = True
 
     async def _call(self, method: bytes) -> None:

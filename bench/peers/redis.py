@@ -147,12 +147,12 @@ def _start(parent_dir: Path | None) -> Generator[RedisNode]:
 
 REDIS = Peer(
     "redis",
-    "ONE node, appendfsync always; a write is synced on its disk and replicated to nobody",
+    "ONE node, appendfsync always; a write is synced to disk but not replicated",
     {
         "put": "SET",
         "get": "GET",
         "enqueue": "LPUSH",
-        "dequeue": "RPOP: taken at once, nothing is acknowledged",
+        "dequeue": "RPOP: removes the message immediately, with no acknowledgement",
         "append": "XADD",
         "group": "XREADGROUP of one entry, then XACK",
     },

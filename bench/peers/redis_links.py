@@ -101,4 +101,4 @@ def _entry_of(reply: list[Reply]) -> bytes:
         case [[_, [[bytes(entry), *_]]]]:
             return entry
         case _:
-            raise ValueError("not what XREADGROUP answers")
+            raise ValueError("unexpected reply to XREADGROUP")

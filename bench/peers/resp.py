@@ -49,7 +49,7 @@ def _reply(data: bytes, at: int) -> tuple[Reply, int] | None:
         return RefusedError(data[at + 1 : end].decode()), after
     if kind == _ARRAY:
         return _array(data, after, int(data[at + 1 : end]))
-    raise ValueError(f"not a reply of Redis: {data[at : at + 20]!r}")
+    raise ValueError(f"invalid Redis reply: {data[at : at + 20]!r}")
 
 
 def _bulk(data: bytes, at: int, size: int) -> tuple[bytes | None, int] | None:

@@ -169,7 +169,9 @@ def _wait_for_successes(path: Path, since: float) -> None:
             return
         if time.monotonic() > deadline:
             said = outcomes[-1:] or path.with_suffix(".log").read_text()[-2000:]
-            raise RuntimeError(f"{path.stem} has not worked for {_PATIENCE_S} s: {said}")
+            raise RuntimeError(
+                f"the client {path.stem} made no progress for {_PATIENCE_S} s: {said}"
+            )
         time.sleep(0.1)
 
 

@@ -23,7 +23,7 @@ OPERATIONS = {
     "zadd": "ZADD of a new score, in one sorted set",
     "pipeline": f"SET in pipelines of {PIPELINE}",
     "list": "LPUSH, and a BRPOP that waits for it on another connection",
-    "lock": "SET NX PX, then EVALSHA of the release",
+    "lock": "SET NX PX, then EVALSHA of a script that releases the lock",
     "set-locks": f"SET, while {LOCKERS} other connections do `lock`",
     "set-endless": "SET, while another connection sends scripts that never end",
 }

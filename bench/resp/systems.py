@@ -29,7 +29,7 @@ def systems(settings: tuple[str, ...] = ()) -> dict[str, Peer]:
         ),
         Peer(
             "flo-other",
-            "the same, clients at a node that forwards to the leader",
+            "three nodes, clients at a node that forwards to the leader",
             {name: OPERATIONS[name] for name in ("set", "get")},
             lambda: None,
             partial(_flo, settings, at_leader=False),

@@ -68,7 +68,9 @@ def run_contest(plan: RunsPlan, complain: Callable[[str], object]) -> list[dict[
         rows.append(
             {"system": name, "workload": workload, "outstanding": outstanding, **found, **details}
         )
-    print("\nserver to caller: CPU ms per done; others: cores that anything else used")
+    print(
+        "\ncolumns server to caller: CPU ms per completion; others: cores used by other processes"
+    )
     notes = {f"{row['system']}: {row['about']}" for row in rows}
     notes |= {"{system}: {workload} at {outstanding}: {tuning}".format_map(row) for row in rows}
     print("\n".join(sorted(notes)))

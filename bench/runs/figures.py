@@ -45,7 +45,7 @@ def _window(
 ) -> dict[str, float]:
     inside = [(start, end) for start, end in spans if end > first.at and start < last.at]
     if not inside:
-        raise RuntimeError("no work was in flight in a window: give more --seconds")
+        raise RuntimeError("no work was in flight during a measurement: raise --seconds")
     # Slow systems complete in bursts, so a unit on an edge counts with the part that is inside.
     done = sum((min(end, last.at) - max(start, first.at)) / (end - start) for start, end in inside)
     done *= steps

@@ -37,9 +37,9 @@ _LABELS = {
     "key_alone_max_ms": "by key without the function, slowest, ms",
     "label_ms": "the oldest run by its label, ms",
     "retried": "failed runs retried by one command",
-    "retry_s": "its time, s",
-    "retry_mib": "its peak memory, MiB",
-    "one_run_mib": "that of a dry run for one run, MiB",
+    "retry_s": "duration of the bulk retry, s",
+    "retry_mib": "peak memory of the bulk retry, MiB",
+    "one_run_mib": "peak memory of a dry run for one run, MiB",
 }
 
 

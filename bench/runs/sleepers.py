@@ -26,15 +26,15 @@ _SPARE_S = 10.0
 """The time to fall asleep is estimated generously, from the time that the starts took."""
 _LABELS = {
     "runs": "sleeping runs",
-    "started_s": "all are started after, s",
-    "asleep_s": "all are asleep after another, s",
+    "started_s": "time to start all runs, s",
+    "asleep_s": "further time until all runs sleep, s",
     "idle_s": "length of each idle window, s",
     "entries_alone": "log entries without a worker",
     "entries_with_worker": "log entries with a connected worker",
     "state_bytes": "state of one replica, bytes per run",
-    "log_bytes": "its log, bytes per run",
-    "snapshots_bytes": "its snapshots, bytes per run",
-    "woken_s": "from the due time until none waits, s",
+    "log_bytes": "log of one replica, bytes per run",
+    "snapshots_bytes": "snapshots of one replica, bytes per run",
+    "woken_s": "from the due time until all are awake, s",
     "completed_s": "from the due time until all are completed, s",
 }
 
@@ -71,7 +71,7 @@ class _SleepingRunsBench:
         begun = time.time()
         estimate_s = _SLEEP_PER_START * started_s + 2 * self._idle_s + _SPARE_S
         self._due_s = begun + (due_in_s or estimate_s)
-        doing("they fall asleep")
+        doing("waiting for all runs to sleep")
         with self._worker():
             found["asleep_s"] = self._until_none(RunState.READY, RunState.HELD) - begun
             doing("idle with a worker")
@@ -81,8 +81,8 @@ class _SleepingRunsBench:
         with self._worker():
             if (late_s := time.time() - self._due_s) > 0:
                 raise RuntimeError(
-                    f"the runs were due {late_s:.0f} s too early for the measurement: give"
-                    f" --due-in {2 * (time.time() - begun):.0f}"
+                    f"the runs were due {late_s:.0f} s too early for the measurement: pass "
+                    f"--due-in {2 * (time.time() - begun):.0f}"
                 )
             doing("waiting for the due time")
             # As late as possible, since replicas store their changes only every few seconds.

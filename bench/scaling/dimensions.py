@@ -148,16 +148,20 @@ class Dimension(NamedTuple):
 
 
 DIMENSIONS = {
-    "nodes": Dimension(nodes, (1, 3, 5, 6), 1, 9, "nodes of the cluster, on this machine"),
-    "partitions": Dimension(partitions, (1, 3, 8, 16, 64), 1, 256, "partitions of the cluster"),
+    "nodes": Dimension(nodes, (1, 3, 5, 6), 1, 9, "nodes in the cluster, all on this machine"),
+    "partitions": Dimension(partitions, (1, 3, 8, 16, 64), 1, 256, "partitions in the cluster"),
     "keys": Dimension(
-        keys, (10_000, 100_000, 1_000_000, 5_000_000), 100, 50_000_000, "keys that are there"
+        keys, (10_000, 100_000, 1_000_000, 5_000_000), 100, 50_000_000, "keys to preload"
     ),
     "value-bytes": Dimension(
-        value_bytes, (16, 128, 1024, 8192, 65536), 1, 64 << 10, "bytes of a value"
+        value_bytes, (16, 128, 1024, 8192, 65536), 1, 64 << 10, "bytes per value"
     ),
     "connections": Dimension(
-        connections, (1, 100, 500, 2000), 1, 9_000, "connections: idle, and then busy ones"
+        connections,
+        (1, 100, 500, 2000),
+        1,
+        9_000,
+        "client connections, measured idle and then busy",
     ),
     "queue-length": Dimension(
         queue_length, (1_000, 100_000, 1_000_000), 10, 100_000_000, "messages in a queue"

@@ -55,7 +55,9 @@ def fit(seen: Sequence[Observation]) -> Costs:
     ]
     found = _least_squares(rows) or _least_squares([row[:-1] for row in rows])
     if found is None:
-        raise CannotFitError("it needs rows with different batches and different sizes of values")
+        raise CannotFitError(
+            "the cost model needs results with different batch sizes and value sizes"
+        )
     return Costs(*found)
 
 

@@ -44,7 +44,9 @@ def systems(settings: tuple[str, ...]) -> tuple[Peer, Peer]:
             yield FloCluster(cluster, "leaders")
 
     usual = flo(_NODES, _PARTITIONS, settings)
-    return usual, replace(usual, name="flo-clear", about="the same without TLS", start=start)
+    return usual, replace(
+        usual, name="flo-clear", about="Flo without TLS between nodes", start=start
+    )
 
 
 def check_costs(calls: int) -> dict[str, float]:

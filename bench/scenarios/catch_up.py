@@ -133,7 +133,7 @@ async def _watch(cluster: MeasuredCluster, node: int, states: dict[str, int]) ->
             await asyncio.to_thread(watch.look)
             kept = {name for name, file in states.items() if os.fstat(file).st_nlink}
             return watch.result(ready_s=ready_s, level_s=level_s, before=before, kept=kept)
-    raise RuntimeError(f"node {node} is not level with the others after {_GIVE_UP_S:g} s")
+    raise RuntimeError(f"node {node} has not caught up with the others after {_GIVE_UP_S:g} s")
 
 
 def _partitions_of(cluster: MeasuredCluster, node: int) -> set[int]:

@@ -62,7 +62,9 @@ def rows_of(results: Results, path: Path) -> list[Row]:
     rows = results["rows"]
     if not all(isinstance(row, dict) and row.keys() >= _NEEDED for row in rows):
         command = results["header"]["command"]
-        raise ResultsError(f"{path} is of `{command}`: give files of `run` or `peers`")
+        raise ResultsError(
+            f"{path} contains results of `{command}`: pass result files of `run` or `peers`"
+        )
     return cast("list[Row]", list(rows))
 
 

@@ -104,7 +104,7 @@ def _run(
         cluster.round()
         for client in clients:
             if client.refusal is not None:
-                raise RuntimeError(f"a simulated node refused: {client.refusal}")
+                raise RuntimeError(f"a simulated node rejected a request: {client.refusal}")
     cluster.settle()
 
 
@@ -149,13 +149,13 @@ def out_of_bounds(name: str, found: Counts, bounds: Counts) -> list[str]:
             wrong.append(f"{name} outstanding: {counter} {count:,} has no bound: {WRITE_COMMAND}")
         elif count > bound * _ABOVE:
             wrong.append(
-                f"{name} outstanding: {counter} {count:,} for 1,000 operations, the bound is"
-                f" {bound:,}. If this cost is meant: {WRITE_COMMAND}"
+                f"{name} outstanding: {counter} {count:,} for 1,000 operations, the bound is "
+                f"{bound:,}. If this cost is intended, run: {WRITE_COMMAND}"
             )
         elif count < bound * _BELOW:
             wrong.append(
-                f"{name} outstanding: {counter} {count:,} for 1,000 operations, so the bound of"
-                f" {bound:,} lets too much pass. Lower it: {WRITE_COMMAND}"
+                f"{name} outstanding: {counter} {count:,} for 1,000 operations, so the bound of "
+                f"{bound:,} is too loose. Lower it: {WRITE_COMMAND}"
             )
     return wrong
 
@@ -164,21 +164,22 @@ def out_of_bounds(name: str, found: Counts, bounds: Counts) -> list[str]:
 
 
 @click.command
-@click.option("--operations", default=",".join(WORKLOADS), show_default=True, help="only these")
-@click.option("--write", is_flag=True, help="take the counts as new bounds")
+@click.option(
+    "--operations", default=",".join(WORKLOADS), show_default=True, help="Operations to count."
+)
+@click.option("--write", is_flag=True, help="Save the measured counts as the new bounds.")
 @click.option(
     "--bounds",
     "path",
     type=click.Path(dir_okay=False, path_type=Path),
     default=BOUNDS,
-    help="the file of the bounds, instead of bench/scenarios/counters.json",
+    help="File with the bounds, instead of bench/scenarios/counters.json.",
 )
 def counters(*, operations: str, write: bool, path: Path) -> None:
     """Count what 1,000 operations cost three simulated nodes.
 
-    Round trips, as one client sees them; Raft entries; syncs and bytes of the logs, frames and
-    messages between nodes, and calls of LMDB, of all nodes together. Exit code 1: a count is out of
-    its bounds.
+    Counts one client's round trips and, over all nodes, Raft entries, log syncs and bytes, peer
+    frames and messages, and LMDB calls. The exit code is 1 if a count is outside its bounds.
     """
     workloads = [_workload(name) for name in operations.split(",")]
     bounds = read_bounds(path)
@@ -202,7 +203,8 @@ def counters(*, operations: str, write: bool, path: Path) -> None:
 def _workload(name: str) -> Workload:
     if name not in WORKLOADS:
         raise click.BadParameter(
-            f"{name!r} is none of {', '.join(WORKLOADS)}", param_hint="--operations"
+            f"unknown operation {name!r}: choose from {', '.join(WORKLOADS)}",
+            param_hint="--operations",
         )
     return WORKLOADS[name]
 

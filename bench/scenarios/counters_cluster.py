@@ -232,7 +232,7 @@ class CountedCluster:
 
     def _step_on(self) -> None:
         self._steps += 1
-        assert self._steps < _ROUNDS_MAX, "the nodes do not come to an end"
+        assert self._steps < _ROUNDS_MAX, "the simulated nodes did not finish within the step limit"
         self._step(_ROUND_S, ticks=self._steps % _TICK_ROUNDS == 0)
 
     def _step(self, seconds: float, *, ticks: bool) -> None:
@@ -252,7 +252,7 @@ class CountedCluster:
             while each.callbacks:
                 each.run_callbacks()
                 passes += 1
-                assert passes < _PASSES_MAX, f"node {each.node_id} does not come to rest"
+                assert passes < _PASSES_MAX, f"simulated node {each.node_id} never becomes idle"
             assert each.failure is None, f"node {each.node_id}: {each.failure!r}"
 
     # --- what is known from outside ---

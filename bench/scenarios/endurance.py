@@ -109,8 +109,8 @@ async def run_endurance(
     await wait_until_settled(cluster)
     await preload(cluster.addresses, puts, await leaders_of(cluster))
     print(
-        f"{minutes:g} minutes of puts to {keys} keys of {value_bytes} bytes, {outstanding}"
-        " outstanding; disk and memory of the node that takes most",
+        f"{minutes:g} minutes of puts to {keys} keys of {value_bytes} bytes, {outstanding} "
+        "outstanding; disk and memory are the maximum over all nodes",
     )
     print(_TITLE, flush=True)
     sample = Sample()

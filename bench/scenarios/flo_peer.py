@@ -21,11 +21,11 @@ OPERATIONS = {
     "enqueue": "QueueEnqueue",
     "dequeue": "QueueDequeue, then QueueAck",
     "consume": "QueueAck of the last message and QueueDequeue of the next, at once",
-    "prefetch": "the same for batches, by a few consumers of one queue",
+    "prefetch": "QueueAck and QueueDequeue in batches, by a few consumers of one queue",
     "append": "StreamAppend, to a stream in each partition",
     "publish": "StreamAppend, to one stream",
     "group": "GroupRead, then GroupAck",
-    "pull": "the same for batches, by a few consumers of one stream",
+    "pull": "GroupRead and GroupAck in batches, by a few consumers of one stream",
     "follow": "GroupAck of the last record and GroupRead of the next, at once",
 }
 """Operations that other systems have too, and their Flo requests."""

@@ -80,7 +80,7 @@ async def _grow(cluster: MeasuredCluster, plan: LoadPlan, timeline: Timeline) ->
         await asyncio.to_thread(cluster.start, node)
         timeline.mark(f"node {node} joins")
     await _kill_while_replicas_move(cluster, _REMOVED[0], plan, timeline)
-    await _until("the plan is reached", partial(_has_reached_plan, cluster))
+    await _until("all replicas have moved", partial(_has_reached_plan, cluster))
     timeline.mark("plan reached")
 
 
@@ -92,8 +92,8 @@ async def _shrink(cluster: MeasuredCluster, plan: LoadPlan, timeline: Timeline) 
     for node in _REMOVED:
         await _until(f"node {node} exits", partial(_has_exited, cluster, node))
         if (code := cluster.forget(node)) != _EXIT_REMOVED:
-            raise RuntimeError(f"the removed node {node} has ended with exit code {code}")
-    await _until("the plan is reached", partial(_has_reached_plan, cluster))
+            raise RuntimeError(f"the removed node {node} exited with code {code}")
+    await _until("all replicas have moved", partial(_has_reached_plan, cluster))
     timeline.mark("both have exited")
 
 
@@ -139,7 +139,9 @@ async def run_rolling(
             with timeline.step(f"level {state.level} to {state.newest_level}"):
                 timeline.mark("upgrade --now")
                 await asyncio.to_thread(ask, port, MembersChange(UPGRADE))
-                await _until("the level rises", partial(_has_level, cluster, state.newest_level))
+                await _until(
+                    "the cluster level is raised", partial(_has_level, cluster, state.newest_level)
+                )
                 timeline.mark(f"level {state.newest_level}")
         with timeline.step("after"):
             await asyncio.sleep(plan.window_s)
@@ -170,7 +172,7 @@ async def _audit(cluster: MeasuredCluster, load: AuditedLoad) -> Audit:
 
     for partition in range(cluster.partitions):
         await _until(
-            f"the replicas of partition {partition} are level", partial(is_level, partition)
+            f"all replicas of partition {partition} have caught up", partial(is_level, partition)
         )
     is_equal = all(len(set(each)) == 1 and None not in each for each in digests.values())
     return Audit(lost, sum(map(len, digests.values())), is_equal)
@@ -180,7 +182,7 @@ async def _until(what: str, condition: Callable[[], bool]) -> None:
     deadline = time.perf_counter() + _GIVE_UP_S
     while not await asyncio.to_thread(condition):
         if time.perf_counter() > deadline:
-            raise RuntimeError(f"this did not happen within {_GIVE_UP_S:g} s: {what}")
+            raise RuntimeError(f"timed out after {_GIVE_UP_S:g} s waiting until {what}")
         await asyncio.sleep(_POLL_S)
 
 

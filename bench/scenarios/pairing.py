@@ -145,7 +145,7 @@ class InterleavedMeasurement:
         has_answered = sample.latencies or sample.errors
         self._silent_s[name] = 0.0 if has_answered else self._silent_s[name] + sample.seconds
         if self._silent_s[name] >= _SILENT_S:
-            raise SilentError(f"{name} has answered nothing for {_SILENT_S:.0f} s")
+            raise SilentError(f"{name} has not responded for {_SILENT_S:.0f} s")
         return sample
 
 

@@ -58,7 +58,10 @@ def _lines(files: Sequence[tuple[str, Sequence[Row]]]) -> list[_Line]:
                 label += f" ({name})" if label in earlier else ""
                 groups.setdefault(label, []).append((row["outstanding"], row["paired"]))
     if not groups:
-        raise ResultsError("no row has ratios: give files of `peers` or `redis` with two systems")
+        raise ResultsError(
+            "the results contain no ratios: pass result files of `peers` or `redis` with at "
+            "least two systems"
+        )
     lines: list[_Line] = []
     for number, (label, group) in enumerate(groups.items()):
         for outstanding, paired in group:

@@ -92,8 +92,8 @@ async def run_queue_length(cluster: MeasuredCluster, plan: QueueLengthPlan) -> l
     """
     await wait_until_settled(cluster)
     print(
-        f"{len(cluster.client_ports)} nodes, {plan.payload_bytes}-byte messages; an operation"
-        " takes so many messages and acknowledges them, while as many are put back"
+        f"{len(cluster.client_ports)} nodes, {plan.payload_bytes}-byte messages; each operation "
+        "dequeues and acknowledges a batch, while the queue is refilled at the same rate"
     )
     rows: list[Row] = []
     async with FloClient(cluster.endpoints, namespace=NAMESPACE.decode()) as client:

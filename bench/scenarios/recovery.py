@@ -150,10 +150,10 @@ def _row(comeback: RestartTimings) -> dict[str, object]:
 
 def _sentence(row: dict[str, object]) -> str:
     return (
-        f"listens after {row['ready_s']} s, level after {row['level_s']} s;"
-        f" {row['private_mib']} MiB private, heap {row['heap_mib']} MiB, at most"
-        f" {row['heap_most_mib']}; received {row['received_mb']} MB, wrote {row['written_mb']} MB;"
-        f" {row['own_snapshots']} snapshots of its own, {row['by_snapshot']} sent to it"
+        f"listens after {row['ready_s']} s, caught up after {row['level_s']} s; "
+        f"{row['private_mib']} MiB private, heap {row['heap_mib']} MiB, peak "
+        f"{row['heap_most_mib']}; received {row['received_mb']} MB, wrote {row['written_mb']} MB; "
+        f"{row['own_snapshots']} snapshots taken, {row['by_snapshot']} received"
     )
 
 

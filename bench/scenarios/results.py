@@ -79,9 +79,9 @@ def load(path: Path) -> Results:
     except OSError as error:
         raise ResultsError(f"{path}: {error.strerror}") from error
     except ValueError as error:
-        raise ResultsError(f"{path} is no JSON: give a file that --json wrote") from error
+        raise ResultsError(f"{path} is not valid JSON: pass a file that --json wrote") from error
     if not isinstance(content, dict) or not {"header", "rows"} <= content.keys():
-        raise ResultsError(f"{path} has no header and rows: give a file that --json wrote")
+        raise ResultsError(f"{path} is not a benchmark result file: pass a file that --json wrote")
     return cast(Results, content)
 
 

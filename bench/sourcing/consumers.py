@@ -91,7 +91,7 @@ async def _subscribe(open_one: Callable[[], Counts], subscribers: int, events: i
                     print("ready", flush=True)
             if not (left := left - counted):
                 return
-        raise RuntimeError(f"a subscription has ended, and lacks {left} events")
+        raise RuntimeError(f"a subscription ended with {left} events still missing")
 
     await asyncio.gather(*map(follow, range(subscribers)))
     print("done", flush=True)

@@ -81,7 +81,7 @@ async def subscribed(scene: BenchContext, consumer: str, subscribers: int, event
         await _emit(scene, "flo", events)
         emitted = monotonic()
         if (ready.result(), await process.stdout.readline()) != (b"ready\n", b"done\n"):
-            raise RuntimeError("the subscribers have not got each event once")
+            raise RuntimeError("the subscribers did not receive each event exactly once")
         return _rates(events, began, emitted, monotonic())
 
 
@@ -139,7 +139,7 @@ async def _consumer(
 
 def _check(process: asyncio.subprocess.Process) -> None:
     if process.returncode is not None:
-        raise RuntimeError(f"the worker has ended with the exit code {process.returncode}")
+        raise RuntimeError(f"the worker exited with code {process.returncode}")
 
 
 async def _until_it_runs(scene: BenchContext, process: asyncio.subprocess.Process) -> None:

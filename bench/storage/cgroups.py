@@ -31,7 +31,7 @@ def memory_limits(
             stack.callback(child.rmdir)
             limits = [child / name for name in _LIMIT_FILES if (child / name).exists()]
             if not limits:
-                raise OSError(f"the children of {parent} have no memory controller")
+                raise OSError(f"child cgroups of {parent} have no memory controller")
             limits[0].write_text(str(nbytes))
             prefixes[node] = ("sh", "-c", 'echo $$ >"$0" && exec "$@"', str(child / "cgroup.procs"))
         yield prefixes

@@ -55,8 +55,8 @@ class StorageBench:
             await asyncio.wait([task], timeout=1)
             for node, process in self.cluster.processes.items():
                 if node != VICTIM and (code := process.poll()) is not None:
-                    remedy = ": give more --memory-mb" if self.cluster.prefixes else ""
-                    raise RuntimeError(f"node {node} has ended with code {code}{remedy}")
+                    remedy = ": raise --memory-mb" if self.cluster.prefixes else ""
+                    raise RuntimeError(f"node {node} exited with code {code}{remedy}")
         task.result()
 
     async def _measure(self, row: str, step: "Callable[[StorageBench], Awaitable[None]]") -> None:

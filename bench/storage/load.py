@@ -112,7 +112,7 @@ async def _send(
                 if not isinstance(result, Refusal) or result.status is Status.NOT_FOUND:
                     sample.latencies.append(now - since)
                 elif now - since > _PATIENCE_S:
-                    raise RuntimeError(f"a request is refused for too long: {result.message}")
+                    raise RuntimeError(f"gave up retrying a rejected request: {result.message}")
                 else:
                     due.append((body, since))
             if due:

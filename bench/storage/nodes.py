@@ -62,9 +62,9 @@ async def start_and_serve(cluster: MeasuredCluster, node: int) -> float:
     await asyncio.to_thread(cluster.start, node)
     while not await asyncio.to_thread(_serves, cluster.client_ports[node], committed):
         if cluster.processes[node].poll() is not None:
-            raise RuntimeError(f"node {node} has ended")
+            raise RuntimeError(f"node {node} exited unexpectedly")
         if time.perf_counter() - begun > _GIVE_UP_S:
-            raise RuntimeError(f"node {node} does not serve after {_GIVE_UP_S:g} s")
+            raise RuntimeError(f"node {node} is not serving requests after {_GIVE_UP_S:g} s")
         await asyncio.sleep(0.1)
     return time.perf_counter() - begun
 

@@ -34,16 +34,16 @@ _IDLE_LABELS = {
     "nodes_cpu_percent": "CPU of all nodes, % of a core",
     "engines_cpu_percent": "CPU of all engines, % of a core",
     "node_heap_mib": "heap of the largest node, MiB",
-    "node_private_mib": "its memory with mapped state, MiB",
+    "node_private_mib": "node memory with mapped state, MiB",
     "engine_heap_mib": "heap of the largest engine, MiB",
 }
 _LABELS = {
     "runs": "waiting workflows",
-    "waiting_s": "all are started and wait after, s",
+    "waiting_s": "time until all workflows are waiting, s",
     "idle_s": "length of each idle window, s",
     "state_bytes": "state of one replica, bytes per run",
-    "log_bytes": "its log, bytes per run",
-    "snapshots_bytes": "its snapshots, bytes per run",
+    "log_bytes": "log of one replica, bytes per run",
+    "snapshots_bytes": "snapshots of one replica, bytes per run",
 }
 
 
@@ -63,7 +63,7 @@ def run_waiting(
     found |= _idle(cluster, idle_s) | disk_growth(cluster, empty, count)
     waiting = counts(cluster.endpoints, cluster.partitions, _FUNCTION)[RunState.WAITING]
     if waiting != count:
-        raise RuntimeError(f"{count:,} workflows were started, but {waiting:,} wait")
+        raise RuntimeError(f"{count:,} workflows were started, but {waiting:,} are waiting")
     uvloop.run(_approve(cluster, last))
     found |= {"runs": count, "idle_s": idle_s}
     return {name: round(value, 2) for name, value in found.items()}

@@ -208,7 +208,7 @@ def test_flo_is_compared_with_a_second_cluster(other, tmp_path):
         ("--release no-such-release", "no-such-release"),
         ("--turn 2", "0.01<=x<=0.5"),
         ("--retries -1", "0<=x<=10000"),
-        ("--systems kafka", "give some of etcd, nats, rabbitmq, redis, flo"),
+        ("--systems kafka", "choose from etcd, nats, rabbitmq, redis, flo"),
     ],
 )
 def test_bad_options_are_refused(options, message):

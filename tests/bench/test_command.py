@@ -64,11 +64,14 @@ def test_help_names_the_command_as_it_was_called() -> None:
 @pytest.mark.parametrize(
     ("arguments", "advice"),
     [
-        ("--host HOST bench failover", "`flo bench failover` uses no running cluster"),
+        ("--host HOST bench failover", "`flo bench failover` cannot use a running cluster"),
         ("bench members --host HOST", "measure your cluster with `flo bench run --host`"),
-        ("bench run --host HOST --nodes 3", "--nodes is for nodes that the bench starts"),
+        (
+            "bench run --host HOST --nodes 3",
+            "--nodes applies only to nodes that the benchmark starts",
+        ),
         ("bench run --tls", "name it with --host"),
-        ("--format json bench idle", "give --json FILE"),
+        ("--format json bench idle", "pass --json FILE"),
         ("bench run --json /proc/rows.json", "cannot write /proc/rows.json"),
         ("bench counters", "`python -m bench counters` in a clone"),
         ("bench idle --seconds nan", "'nan' is not a duration"),
@@ -145,7 +148,7 @@ async def test_a_key_that_could_not_clean_up_is_refused_first(tmp_path: Path) ->
         run = ("bench", "run", "--host", nodes.endpoint())
         for more, code, advice in (
             ((), 3, "Pass an API key with FLO_KEY"),
-            (("--key", key), 2, "name its namespace with --namespace"),
+            (("--key", key), 2, "and its namespace with --namespace"),
             (("--key", key, "-n", "shop", "--operations", "enqueue"), 2, "admin permission"),
         ):
             refused = await asyncio.to_thread(flo, *run, *more)

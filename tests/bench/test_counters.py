@@ -106,4 +106,4 @@ def test_the_command_writes_bounds_and_compares_with_them(tmp_path: Path) -> Non
 def test_an_operation_that_does_not_exist_is_refused() -> None:
     result = CliRunner().invoke(counters, ["--operations", "put,dance"])
     assert result.exit_code == 2
-    assert "'dance' is none of put, get" in result.stderr
+    assert "'dance': choose from put, get" in result.stderr

@@ -69,14 +69,14 @@ def test_both_systems_are_measured_and_nothing_is_left(tmp_path):
 async def test_a_node_that_ends_by_itself_is_reported_with_its_log(tmp_path):
     require_strace()
     plan = cell.Plan(settings=("FLO_ELECTION_TIMEOUT_MS=soon",), directory=tmp_path)
-    with pytest.raises(RuntimeError, match=r"(?s)has ended by itself: .*soon"):
+    with pytest.raises(RuntimeError, match=r"(?s)exited unexpectedly: .*soon"):
         await cell.measure("flo", Conditions(0, 1), plan, asyncio.Lock())
     assert not os.listdir(tmp_path)
 
 
 @pytest.mark.parametrize(
     ("systems", "advice"),
-    [("all", "apt-get install etcd-server); or give --systems flo"), ("flo", "install strace")],
+    [("all", "apt-get install etcd-server); or pass --systems flo"), ("flo", "install strace")],
 )
 def test_a_missing_program_is_named(systems, advice, monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))

@@ -24,7 +24,7 @@ def test_failover_ends_with_the_first_acknowledgement_of_the_last_group():
 
 def test_a_write_that_is_faster_than_its_delays_is_an_error():
     check_delays("flo", FAR, [Write(0, 0, 0.75, True), Write(0, 0, 0.01, False)])
-    with pytest.raises(RuntimeError, match=r"only 700\.0 ms, so a delay is not in force"):
+    with pytest.raises(RuntimeError, match=r"only 700\.0 ms, so an injected delay had no effect"):
         check_delays("flo", FAR, [Write(0, 0, 0.7, True)])
 
 

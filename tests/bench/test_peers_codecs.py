@@ -49,7 +49,7 @@ def test_replies_of_redis() -> None:
 
 
 def test_what_redis_never_says() -> None:
-    with pytest.raises(ValueError, match="not a reply"):
+    with pytest.raises(ValueError, match="invalid Redis reply"):
         cut_replies(b"HTTP/1.1 400\r\n")
 
 
@@ -121,7 +121,7 @@ def test_frames_of_rabbitmq() -> None:
 
 
 def test_a_frame_of_rabbitmq_with_another_end() -> None:
-    with pytest.raises(ValueError, match="does not end"):
+    with pytest.raises(ValueError, match="no end marker"):
         amqp.cut_frames(bytes.fromhex("08 0000 00000000 cf"))
 
 

@@ -56,7 +56,7 @@ def test_a_file_without_ratios_is_refused(tmp_path):
     path = saved(tmp_path / "run.json", "put")
     ended = CliRunner().invoke(main, ["plot", str(path), "--ratios", f"--out={tmp_path}/r.svg"])
     assert ended.exit_code == 2
-    assert "no row has ratios" in ended.output
+    assert "contain no ratios" in ended.output
 
 
 def test_endurance_is_drawn_over_time(tmp_path: Path) -> None:

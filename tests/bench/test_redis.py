@@ -52,8 +52,8 @@ def test_all_systems_are_measured_in_one_run(tmp_path):
     ("options", "message"),
     [
         ("--operations pipeline --outstanding 1", "--outstanding 16 or more"),
-        ("--outstanding 1001", "give 1 to 1000"),
-        ("--systems etcd", "give some of flo, flo-other, redis, redis-wait"),
+        ("--outstanding 1001", "expected 1 to 1000"),
+        ("--systems etcd", "choose from flo, flo-other, redis, redis-wait"),
     ],
 )
 def test_bad_options_are_refused(options, message):

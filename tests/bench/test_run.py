@@ -74,24 +74,24 @@ def test_a_queue_that_was_emptied_ends_the_run_with_advice(tmp_path: Path) -> No
         *("--warmup", "0", "--nodes", "1", "--partitions", "1", "--dir", str(tmp_path)),
     )
     assert ended.exit_code == 1
-    assert "give more --keys" in ended.output
+    assert "raise --keys" in ended.output
 
 
 @pytest.mark.parametrize(
     ("arguments", "advice"),
     [
-        (["run", "--outstanding", "1,5000"], "5000: give 1 to 4096"),
-        (["run", "--outstanding", "many"], "give numbers with commas between them"),
-        (["run", "--value-bytes", "0"], "0: give 1 to 65536"),
-        (["run", "--operations", "put,sing"], "'sing': give some of put, get, "),
-        (["run", "--clients", "some"], "'some': give some of leaders, spread"),
-        (["run", "--seconds", "1", "--count", "1"], "--seconds and --count exclude each other"),
-        (["run", "--json", "not/there/a.json"], "there is no directory not/there: make it first"),
-        (["run", "--plot", "run.gif"], "give a name that ends in .svg or .png"),
-        (["run", "--setting", "LIMITS=1"], "write it as FLO_"),
-        (["failover", "--nodes", "1"], "give 3 or more"),
+        (["run", "--outstanding", "1,5000"], "5000 is out of range: expected 1 to 4096"),
+        (["run", "--outstanding", "many"], "not a comma-separated list of numbers"),
+        (["run", "--value-bytes", "0"], "0 is out of range: expected 1 to 65536"),
+        (["run", "--operations", "put,sing"], "'sing': choose from put, get, "),
+        (["run", "--clients", "some"], "'some': choose from leaders, spread"),
+        (["run", "--seconds", "1", "--count", "1"], "--seconds and --count cannot be combined"),
+        (["run", "--json", "not/there/a.json"], "there is no directory not/there: create it first"),
+        (["run", "--plot", "run.gif"], "the file name must end in .svg or .png"),
+        (["run", "--setting", "LIMITS=1"], "for example FLO_"),
+        (["failover", "--nodes", "1"], "must be 3 or more"),
         (["recovery", "nap"], "'nap' is not one of"),
-        (["queue-length", "--lengths", "1,,2"], "give numbers with commas between them"),
+        (["queue-length", "--lengths", "1,,2"], "not a comma-separated list of numbers"),
         (["conpare"], "Did you mean 'compare'?"),
     ],
 )
@@ -113,11 +113,11 @@ def test_every_command_has_help_with_defaults() -> None:
 @pytest.mark.parametrize(
     ("content", "complaint"),
     [
-        ("no JSON", "is no JSON"),
-        ("[]", "has no header and rows"),
+        ("no JSON", "is not valid JSON"),
+        ("[]", "is not a benchmark result file"),
         (
             json.dumps({"header": {"command": "failover"}, "rows": [{"gap_s": 1}]}),
-            "is of `failover`: give files of `run` or `peers`",
+            "results of `failover`: pass result files of `run` or `peers`",
         ),
     ],
 )

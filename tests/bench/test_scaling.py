@@ -79,7 +79,7 @@ def test_cheap_rows_count_as_much_as_costly_ones() -> None:
     ],
 )
 def test_rows_that_are_too_alike_tell_no_costs(seen: list[Observation]) -> None:
-    with pytest.raises(CannotFitError, match="different sizes of values"):
+    with pytest.raises(CannotFitError, match="different batch sizes and value sizes"):
         fit(seen)
 
 
@@ -178,8 +178,8 @@ def test_a_page_without_that_place_is_refused_before_the_run(tmp_path: Path) -> 
     ("arguments", "advice"),
     [
         (["depth"], "'depth' is not one of"),
-        (["--nodes", "1,20"], "20: give 1 to 9"),
-        (["--keys", "some"], "give numbers with commas between them"),
+        (["--nodes", "1,20"], "20 is out of range: expected 1 to 9"),
+        (["--keys", "some"], "not a comma-separated list of numbers"),
     ],
 )
 def test_wrong_points_say_what_to_do(arguments: list[str], advice: str) -> None:

@@ -27,7 +27,7 @@ def test_a_short_run_has_the_chosen_rows_and_leaves_nothing(tmp_path):
 
 @pytest.mark.parametrize(
     ("options", "remedy"),
-    [("--rows cold", "give some of gets, scan"), ("--release none", "give the path of")],
+    [("--rows cold", "choose from gets, scan"), ("--release none", "pass the path of")],
 )
 def test_a_wrong_option_names_the_remedy(options, remedy):
     ended = CliRunner().invoke(main, ["storage", *options.split()])
@@ -45,5 +45,5 @@ def test_the_rows_for_little_memory_also_run_without_a_limit(tmp_path):
 def test_nothing_is_measured_if_memory_cannot_be_limited(tmp_path):
     ended = CliRunner().invoke(main, ["storage", "--memory-mb", "256", "--cgroup", str(tmp_path)])
     assert ended.exit_code == 1
-    assert "all rows are skipped" in ended.output
+    assert "all measurements are skipped" in ended.output
     assert not list(tmp_path.iterdir())

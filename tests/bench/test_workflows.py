@@ -70,7 +70,7 @@ def test_each_system_gets_only_its_workloads(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("command", "advice"),
     [
-        ("workflows --partitions 1", "two homes"),
+        ("workflows --partitions 1", "two partitions"),
         ("workflows --tune restate.workers=2", "one worker"),
         ("workflow-costs --parts idle", "waiting"),
     ],

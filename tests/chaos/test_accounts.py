@@ -121,7 +121,7 @@ def test_a_run_without_some_kind_of_call_is_inconclusive(kind: str) -> None:
 
 @pytest.mark.parametrize("field", ["certain", "sure"])
 def test_a_run_without_a_sure_lease_is_inconclusive(field: str) -> None:
-    with pytest.raises(TooLittle, match="no lease was sure"):
+    with pytest.raises(TooLittle, match="no lease was provably valid"):
         check_enough(Counter(COUNTS), GOOD._replace(**{field: 0}), ONE_CLOCK)
 
 

@@ -101,7 +101,7 @@ async def test_a_failure_leaves_all_that_repeats_it(tmp_path, capsys, monkeypatc
     assert printed.out.splitlines()[-1] == "failed"
     assert f"{folder}/wrong.txt" in printed.out
     assert "repeat.sh" in printed.err
-    assert "before its turn" in json.loads((folder / "report.json").read_text())["left_out"]["kill"]
+    assert "before reaching" in json.loads((folder / "report.json").read_text())["left_out"]["kill"]
     repeated = await asyncio.to_thread(subprocess.check_output, [folder / "repeat.sh", "--keep"])
     expected = ["chaos", "--seed", "7", "--rounds", "1", *arguments, "--keep"]
     assert repeated.decode().splitlines() == ["-P", "-m", "flo", *expected]
@@ -174,19 +174,19 @@ def test_ctrl_c_spares_the_nodes_and_no_process_outlives_the_command(second):
     ("arguments", "message"),
     [
         ("--faults kil", "did you mean kill?"),
-        ("--faults kill,", "there are kill, freeze"),
+        ("--faults kill,", "choose from kill, freeze"),
         ("--loads keys --loads Queue", "did you mean queues?"),
         ("--plant stale", "did you mean stale-read?"),
-        ("--duration soon", "no duration"),
+        ("--duration soon", "not a duration"),
         ("--duration 7h", "7h is more than 6h"),
         ("--duration 0", "0 is less than 1s"),
         ("--rounds 0", "--rounds"),
         ("--rounds 50001", "more than 50000"),
         ("--seed -1", "--seed"),
         ("--host 127.0.0.1:1", "add --hurt"),
-        ("--namespace mine", "leave --namespace out"),
-        ("--hurt missing.toml", "missing.toml: it cannot be read"),
-        ("--hurt missing.toml --plant stale-read", "leave --hurt out"),
+        ("--namespace mine", "omit --namespace"),
+        ("--hurt missing.toml", "missing.toml: the file cannot be read"),
+        ("--hurt missing.toml --plant stale-read", "omit --hurt"),
         ("--out .", "is not empty"),
         ("--out mine", "is a file"),
         ("--out mine/below", "cannot use the folder"),
@@ -209,10 +209,12 @@ def test_without_a_compiler_groups_are_left_out_unless_they_are_named(flo):
 
 def test_deploys_need_the_load_runs(flo):
     flo("--loads", "keys")
-    assert flo.plans[0].left_out["deploy"] == "it needs the load runs"
+    assert (
+        flo.plans[0].left_out["deploy"] == "this fault group needs the `runs` workload in --loads"
+    )
     assert not [name for name in flo.plans[0].settings.names if "deploy" in name]
     refused = flo("--faults", "deploy", "--loads", "keys")
-    assert (refused.exit_code, "needs the load runs" in refused.stderr) == (2, True)
+    assert (refused.exit_code, "needs the `runs` workload" in refused.stderr) == (2, True)
 
 
 def test_only_groups_that_need_the_shim_get_it(flo, monkeypatch, shim):

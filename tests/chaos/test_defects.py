@@ -118,7 +118,7 @@ def test_an_unknown_defect_and_a_compiled_build_are_refused(monkeypatch):
     with pytest.raises(ValueError, match="no defect 'typo': choose one of answer-before-sync"):
         defects.plant("typo", monkeypatch.setattr)
     monkeypatch.setattr(defects, "build", lambda: "compiled")
-    with pytest.raises(ValueError, match="compiled build of Flo: install Flo from its sources"):
+    with pytest.raises(ValueError, match="compiled build of Flo: install Flo from source"):
         defects.plant("stale-read", monkeypatch.setattr)
 
 
@@ -131,16 +131,20 @@ def test_a_compiled_node_does_not_start_without_its_defect(monkeypatch, capsys, 
     monkeypatch.setattr("sys.argv", ["small_node", *places, *own])
     with pytest.raises(SystemExit, match="2"):
         small_node.main()
-    assert "install Flo from its sources" in capsys.readouterr().err
+    assert "install Flo from source" in capsys.readouterr().err
 
 
 _NO_ORDER = "no order of the calls explains"
 REVEALED = {
-    "answer-before-sync": (Keys, "cut the power of all", f"one version|went back|{_NO_ORDER}"),
+    "answer-before-sync": (
+        Keys,
+        "cut the power of all",
+        f"the same version|returned a lower version|{_NO_ORDER}",
+    ),
     "stale-read": (Keys, "isolate a node", _NO_ORDER),
     "lost-lease": (Queues, "terminate a node", "two leases at once|after its acknowledgement"),
-    "double-ack": (Queues, "terminate a node", "lost: |half a batch"),
-    "skipped-dedup": (Queues, "cut answers of a node", "doubled"),
+    "double-ack": (Queues, "terminate a node", "lost: |partial batch|only partly stored"),
+    "skipped-dedup": (Queues, "cut answers of a node", "duplicated message"),
     "stranded-delivery": (Queues, "terminate a node", "stranded"),
 }
 """The load, the fault, and what the judge says."""

@@ -64,7 +64,7 @@ class Somebodys(ChaosCluster):
         async with self.reach.client(60_000) as client, super().reach.client(60_000) as other:
             assert [each.paused for each in await client.schedules.list()] == [True] * 3
             assert not await other.runs.functions()
-            with pytest.raises(TooLittle, match="use a namespace that is new"):
+            with pytest.raises(TooLittle, match="use a new namespace"):
                 await check_unused(client, app.functions)
         return await super().check()
 

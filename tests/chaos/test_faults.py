@@ -45,7 +45,7 @@ def test_faults_of_disks_are_left_out_without_a_shim():
 
 
 def test_an_unknown_fault_is_refused_with_the_known_ones():
-    with pytest.raises(ValueError, match="no faults 'flood': choose from kill, freeze"):
+    with pytest.raises(ValueError, match="unknown fault group 'flood': choose from kill, freeze"):
         possible(["flood"], None)
     with pytest.raises(ValueError, match="no fault 'flood': choose from kill all"):
         Settings(1, 1, names=("flood",))
@@ -238,7 +238,7 @@ async def test_a_node_that_joins_can_be_cut_off_and_its_own_end_fails_the_run(tm
         await eventually("node 4 has no connection", is_alone)
         await fault.heal(cluster)
         settings = Settings(1, 1, fault_s=(0.0, 0.0), names=("delay all links",))
-        with pytest.raises(AssertionError, match="node 4 has ended by itself with code -9"):
+        with pytest.raises(AssertionError, match="node 4 exited unexpectedly with code -9"):
             await run_faults(cluster, Ends(), settings, Rounds(), [].append)
     assert not any(map(cluster.is_running, cluster.nodes))
 

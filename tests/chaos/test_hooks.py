@@ -95,7 +95,7 @@ async def test_the_named_cluster_is_hurt_healed_and_left_as_it_was(tmp_path):
         other = tmp_path / "other.toml"
         other.write_text(file.read_text().replace('cluster = "', 'cluster = "x'))
         code, _, err = await flo_chaos(cluster, other)
-        assert (code, "another cluster answers" in err) == (2, True), err
+        assert (code, "points to another cluster" in err) == (2, True), err
         async with FloClient(cluster.endpoints) as client:
             await client.kv.put("mine", b"stays")
             code, out, err = await flo_chaos(
@@ -214,7 +214,7 @@ async def test_a_command_that_hangs_or_fails_is_told_with_the_remedy(tmp_path):
     cluster = Pretended(tmp_path, script="sleep 300", heal="echo refused; exit 4")
     patient = cluster._hooks
     cluster._hooks = replace(patient, timeout_s=0.05)
-    with pytest.raises(Ineffective, match=r"did not end in 0\.05 s"):
+    with pytest.raises(Ineffective, match=r"timed out after 0\.05 s"):
         await cluster.hurt(FaultCommand("freeze", 2))
     cluster._hooks = patient
     await cluster.__aexit__()
@@ -241,5 +241,5 @@ async def test_a_cluster_that_cannot_lose_a_node_is_refused(tmp_path):
         async def cluster_status(self):
             return {"cluster_id": "c1", "replication": 3, "nodes": [{"id": 1}]}
 
-    with pytest.raises(Unfit, match="need 3 nodes"):
+    with pytest.raises(Unfit, match="needs at least 3 nodes"):
         await layout_of(OneNode(), Hooks(tmp_path, "c1", 1, {}, {}), 1)

@@ -135,7 +135,7 @@ def test_compensations_come_once_and_newest_first(ledger, runs, verdict):
 def test_each_cause_has_one_run(function):
     runs = story()
     judge.judge_causes(ORDERS, [*runs.values()], MESSAGES)
-    with pytest.raises(Violation, match=f"{function}: 1 twice"):
+    with pytest.raises(Violation, match=f"{function}: 1 recorded twice"):
         judge.judge_causes(ORDERS, [*runs.values(), runs[function]], MESSAGES)
     del runs[function]
     with pytest.raises(Violation, match=f"{function}: 1 missing"):
@@ -146,7 +146,7 @@ def test_each_cause_has_one_run(function):
     ("orders", "messages", "verdict"),
     [
         (ORDERS, MESSAGES[1:], "messages: 1 missing"),
-        (ORDERS, [*MESSAGES, ("pull-order", "second")], "messages: 1 twice"),
+        (ORDERS, [*MESSAGES, ("pull-order", "second")], "messages: 1 recorded twice"),
         ({"k": Order(["other"], ["e"])}, MESSAGES, "has not named"),
         ({}, MESSAGES, "without a cause"),
     ],

@@ -174,7 +174,7 @@ class TestWorkers:
 
     def test_invented(self, worked):
         worked.handled.update("d")
-        with pytest.raises(Violation, match="nobody put it in"):
+        with pytest.raises(Violation, match="handled but never sent"):
             worked.judge(has_ended=False)
 
     async def test_lost(self, worked):

@@ -33,4 +33,6 @@ async def test_disks_that_do_not_sync_are_found_out(tmp_path: Path, shim: Path) 
     settings = Settings(FIXED_SEED, rounds_max=1, names=("cut the power of all",), shim=shim)
     result = await run_of(tmp_path, settings, OnLyingDisks)
     failed = [each for each in result.checks if each.status is Status.FAILED]
-    assert (Keys.name, "What clients were told adds up.") in [(x.subject, x.claim) for x in failed]
+    assert (Keys.name, "The responses to clients are consistent.") in [
+        (x.subject, x.claim) for x in failed
+    ]

@@ -82,7 +82,7 @@ def test_a_wrong_field_is_named(tmp_path, change, message):
 @pytest.mark.parametrize("text", [b"", b"[]", b"<html>", b"\xff"])
 def test_another_file_is_refused(tmp_path, text):
     (tmp_path / "other").write_bytes(text)
-    with pytest.raises(ValueError, match=r"other is not a report .*: give the report\.json"):
+    with pytest.raises(ValueError, match=r"other is not a report .*: pass the report\.json"):
         report.read(tmp_path / "other")
 
 
@@ -155,7 +155,7 @@ def test_a_day_is_bounded_and_keeps_its_worst_round():
     page, svg = page_of(result), alone(result)
     assert len(page.encode()) < 800_000
     assert len(svg.encode()) < 150_000
-    assert any(each.startswith("a mark holds the faults of") for each in texts(svg, "text"))
+    assert any(each.startswith("each mark covers") for each in texts(svg, "text"))
     assert any("never healed" in each for each in texts(svg, "title"))
     shown = rows(page, "rounds")
     assert len(shown) == ROUNDS_MAX

@@ -60,11 +60,11 @@ def with_result(**changes: list[str]) -> RunAccount:
         (replace(GOOD, results=[RESULT, replace(RESULT, time_outs=1)]), EFFECTS, "two results"),
         (with_result(drawn=DRAWN[::-1]), EFFECTS, "result of another"),
         (with_result(drawn=["7 first cc", *DRAWN[1:]]), EFFECTS, "no execution"),
-        (with_result(received=[*RESULT.received, "7 two"]), EFFECTS, "two waits"),
+        (with_result(received=[*RESULT.received, "7 two"]), EFFECTS, "same message twice"),
         (with_result(received=["7 one"]), EFFECTS, "lost"),
         (with_result(received=["7 three", "7 one"]), EFFECTS, "out of order"),
-        (GOOD, ["7 first bb", *EFFECTS[1:]], "effects are not"),
-        (GOOD, [*EFFECTS, "7 three"], "effects are not"),
+        (GOOD, ["7 first bb", *EFFECTS[1:]], "outbox writes do not match"),
+        (GOOD, [*EFFECTS, "7 three"], "outbox writes do not match"),
         (GOOD, [*EFFECTS, "8 one"], "without a run"),
     ],
 )
@@ -98,7 +98,7 @@ OLD = ("flow", "1", "completed")
     ("replicas", "verdict"),
     [
         ([(0, [FLOW]), (1, [("job", "7", "waiting")])], "not completed"),
-        ([(0, [FLOW, ("flow", "8", "completed")]), (1, [JOB])], "never started"),
+        ([(0, [FLOW, ("flow", "8", "completed")]), (1, [JOB])], "no client started"),
         ([(0, [FLOW]), (1, [JOB, JOB])], "twice"),
         ([(0, [FLOW, JOB]), (1, [JOB])], "twice"),
         ([(0, [FLOW]), (1, [])], "missing"),

@@ -137,12 +137,12 @@ def test_webhooks_and_the_group():
     ("runs", "announced", "verdict"),
     [
         (RUNS[1:], RUNS[1:], "runs of book: 1 missing"),
-        ([*RUNS, run("a")._replace(id="again")], RUNS, "runs of book: 1 twice"),
+        ([*RUNS, run("a")._replace(id="again")], RUNS, "runs of book: 1 recorded twice"),
         ([run("a")._replace(status="failed"), *RUNS[1:]], RUNS, "with its steps"),
         ([run("a")._replace(outcome={"work:0": "y"}), *RUNS[1:]], RUNS, "with its steps"),
         ([*RUNS[:3], run("r", "x", "review")], RUNS, "injected"),
         (RUNS, RUNS[1:], "ends of runs: 1 missing"),
-        (RUNS, [*RUNS, RUNS[0]], "ends of runs: 1 twice"),
+        (RUNS, [*RUNS, RUNS[0]], "ends of runs: 1 recorded twice"),
     ],
 )
 def test_runs(runs, announced, verdict):

@@ -17,18 +17,20 @@ def check_increments(operations: Sequence[Operation], final: bytes | None) -> No
     answered = [each for each in increments if each.outcome is Outcome.OK]
     for one, other in pairwise(sorted(answered, key=_total)):
         if _total(one) == _total(other):
-            raise Violation(f"{one.key}: one answer twice\n{table([one, other])}")
+            raise Violation(
+                f"{one.key}: two increments returned the same result\n{table([one, other])}"
+            )
         if version_made(one) >= version_made(other):
             raise Violation(
-                f"{one.key}: a higher count with a lower version\n{table([one, other])}"
+                f"{one.key}: a higher counter value has a lower version\n{table([one, other])}"
             )
     least = sum(each.number for each in answered)
     most = least + sum(each.number for each in increments if each.outcome is Outcome.UNKNOWN)
     count = counter_value(final)
     if count is None or not least <= count <= most:
         raise Violation(
-            f"{operations[0].key}: it counts {count}, and must be from {least} (acknowledged)"
-            f" to {most} (with those whose outcome is unknown)"
+            f"{operations[0].key}: the counter is {count}, but must be from {least} (acknowledged "
+            f"increments) to {most} (including those with an unknown outcome)"
         )
 
 

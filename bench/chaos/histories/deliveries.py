@@ -119,7 +119,9 @@ def judge_deliveries(
     origin = _by_payload(history.added)
     for each in history.taken:
         added = origin[each.payload]
-        _require(added.start < each.end, "invented: delivered before it was added", added, each)
+        _require(
+            added.start < each.end, "phantom message: delivered before it was added", added, each
+        )
         _check_clock(added, each, timing)
     if drained:
         _check_nothing_lost(history, found)
@@ -147,20 +149,35 @@ def judge_log(added: Sequence[Added], log: Sequence[Stored]) -> None:
     for call in added:
         numbers = [order[payload] for payload in call.payloads if payload in order]
         if numbers or call.outcome is Outcome.OK:
-            _require(len(numbers) == len(call.payloads), "lost, or half a batch", call)
+            _require(
+                len(numbers) == len(call.payloads),
+                "records were lost, or a batch was only partly stored",
+                call,
+            )
             first = numbers[0]
             together = numbers == list(range(first, first + len(numbers)))
-            _require(together, "a batch was torn apart", call)
+            _require(together, "the records of a batch are not contiguous", call)
 
 
 def judge_reader(seen: Sequence[Stored], log: Sequence[Stored]) -> None:
     """Judges one that followed from the first record to the last."""
     for number, (one, other) in enumerate(zip(seen, log, strict=False)):
         if one != other:
-            kind = "reordered or twice" if one.place < other.place else "a gap"
-            raise Violation(f"{kind}: record {number} as read, and as stored\n  {one}\n  {other}")
-    _require(len(seen) <= len(log), "invented: more records than are stored", *seen[len(log) :])
-    _require(len(seen) == len(log), "a gap at the end", *log[len(seen) :][:3])
+            kind = "reordered or duplicated" if one.place < other.place else "a gap"
+            raise Violation(
+                f"{kind}: record {number} differs between the reader (first) and the stream "
+                f"(second)\n  {one}\n  {other}"
+            )
+    _require(
+        len(seen) <= len(log),
+        "phantom records: a reader saw more records than are stored",
+        *seen[len(log) :],
+    )
+    _require(
+        len(seen) == len(log),
+        "a gap at the end: a reader missed the last records",
+        *log[len(seen) :][:3],
+    )
 
 
 def _require(condition: bool, what: str, *shown: object) -> None:
@@ -177,11 +194,17 @@ def _check_places(added: Sequence[Added]) -> None:
     answered = [each for each in added if each.outcome is Outcome.OK]
     owner: dict[Place, Added] = {}
     for call in answered:
-        _require(len(call.places) == len(call.payloads), "another number of places", call)
+        _require(
+            len(call.places) == len(call.payloads),
+            "a batch returned a different number of ids than it had messages",
+            call,
+        )
         for one, other in pairwise(call.places):
-            _require(one < other, "reordered within a batch", call)
+            _require(one < other, "messages were reordered within a batch", call)
         for place in call.places:
-            _require(place not in owner, "one place twice", call, owner.get(place))
+            _require(
+                place not in owner, "two messages were assigned the same id", call, owner.get(place)
+            )
             owner[place] = call
     ended = sorted(answered, key=lambda each: each.end)
     newest: Added | None = None
@@ -206,19 +229,24 @@ def _check_origin(added: Sequence[Added], found: Iterable[Stored]) -> None:
     payload_at: dict[Place, bytes] = {}
     for each in found:
         call = origin.get(each.payload)
-        _require(call is not None, "invented: nobody added it", each)
-        _require(call is None or call.outcome is not Outcome.FAILED, "invented", each, call)
+        _require(call is not None, "phantom message: no client added it", each)
+        _require(
+            call is None or call.outcome is not Outcome.FAILED,
+            "phantom message: its write was rejected",
+            each,
+            call,
+        )
         place = place_of.setdefault(each.payload, each.place)
-        _require(place == each.place, f"doubled: it is at {place} too", each, call)
+        _require(place == each.place, f"duplicated message: also stored at {place}", each, call)
         other = payload_at.setdefault(each.place, each.payload)
-        _require(other == each.payload, f"{other!r} is there too", each)
+        _require(other == each.payload, f"the message {other!r} has the same id", each)
 
 
 def _check_clock(added: Added, taken: Taken, timing: Timing) -> None:
     """The leader stamped the message within the call that added it."""
     if taken.added_at is not None:
         within = timing.may_stamp(added.start, min(added.end, taken.end), taken.added_at)
-        _require(within, "the clock of the leader was wrong", added, taken)
+        _require(within, "the leader's clock was outside the expected range", added, taken)
 
 
 def _check_nothing_lost(history: Deliveries, found: dict[Place, list[Taken]]) -> None:
@@ -227,7 +255,9 @@ def _check_nothing_lost(history: Deliveries, found: dict[Place, list[Taken]]) ->
         missing = [payload for payload in call.payloads if payload not in delivered]
         if call.outcome is Outcome.OK:
             _require(not missing, f"lost: {missing}", call)
-        _require(len(missing) in (0, len(call.payloads)), f"half a batch without {missing}", call)
+        _require(
+            len(missing) in (0, len(call.payloads)), f"partial batch: {missing} is missing", call
+        )
     done = {
         place
         for call in history.returned
@@ -235,7 +265,11 @@ def _check_nothing_lost(history: Deliveries, found: dict[Place, list[Taken]]) ->
         for place in call.places
     }
     for place, deliveries in found.items():
-        _require(place in done, "lost: delivered, and nobody acknowledged it", *deliveries)
+        _require(
+            place in done,
+            "lost: a message was delivered, then gone without an acknowledgement",
+            *deliveries,
+        )
 
 
 class _Leases:
@@ -259,13 +293,16 @@ class _Leases:
         """Whether it was certainly acknowledged."""
         for one, other in combinations(self._taken, 2):
             _require(
-                not one.delivery or one.delivery != other.delivery, "one lease twice", one, other
+                not one.delivery or one.delivery != other.delivery,
+                "the same lease was granted twice",
+                one,
+                other,
             )
             ended = self._earliest_end(one)
             # Without counts the two leases may have been the other way around.
             backwards = not one.delivery and one.end >= self._earliest_end(other)
             possible = other.end >= ended or backwards
-            _require(possible, "two leases at once", one, other, *self._returned)
+            _require(possible, "a message had two leases at once", one, other, *self._returned)
         acknowledged = [each for each in self._taken if self._certain_ack(each) is not None]
         for one in acknowledged:
             for other in self._taken:
@@ -283,7 +320,7 @@ class _Leases:
         later = other.delivery > one.delivery if one.delivery else other.start > ack.end
         again = self._certain_ack(other) if later else None
         _require(again is None, "acknowledged twice", one, ack, other, again)
-        _require(not later, "delivered after its acknowledgement", one, ack, other)
+        _require(not later, "a message was delivered after its acknowledgement", one, ack, other)
 
     def _certain_ack(self, taken: Taken) -> Returned | None:
         """The answered acknowledgement that fell into this lease, wherever that began."""

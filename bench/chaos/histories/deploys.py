@@ -24,7 +24,7 @@ def judge_deploys(
     stored: dict[tuple[str, str], int] = {}
     for verb, key, step, task, *_ in lines:
         if verb == UNDONE:
-            raise Violation(f"a compensation ran: that of the step {step} of order {key}")
+            raise Violation(f"a compensation ran unexpectedly for step {step} of order {key}")
         if verb == STORED:
             stored[key, step] = min(int(task), stored.get((key, step), int(task)))
     executed: set[tuple[str, str]] = set()
@@ -40,7 +40,7 @@ def judge_deploys(
             if has_ended:
                 raise Violation(f"order {key} has not ended")
         elif [each.split()[0] for each in end] not in _STEPS:
-            raise Violation(f"a step of order {key} has the result of another: {end}")
+            raise Violation(f"a step of order {key} has the result of another step: {end}")
         elif not executed.issuperset((key, each) for each in end):
-            raise Violation(f"a step of order {key} has a result that no execution gave: {end}")
+            raise Violation(f"a step of order {key} has a result that no execution returned: {end}")
     return len(stored)

@@ -25,13 +25,13 @@ def judge_book(book: str, causes: Collection[str], entries: Iterable[str]) -> No
     """Each cause has one entry, and there is no other."""
     found = Counter(entries)
     wrong = {
-        "twice": [each for each, times in found.items() if times > 1],
-        "without a cause": sorted(found.keys() - causes),
+        "recorded twice": [each for each, times in found.items() if times > 1],
+        "recorded without a cause": sorted(found.keys() - causes),
         "missing": sorted(set(causes) - found.keys()),
     }
     for verdict, which in wrong.items():
         if which:
-            raise Violation(f"{book}: {len(which)} {verdict}, such as {which[:5]}")
+            raise Violation(f"wrong entries in {book}: {len(which)} {verdict}, such as {which[:5]}")
 
 
 def judge_lanes(ledger: Sequence[Line]) -> int:
@@ -45,7 +45,8 @@ def judge_lanes(ledger: Sequence[Line]) -> int:
             filled += book == BEGIN and inside[lane] == LANE_PLACES
             if not 0 <= inside[lane] <= LANE_PLACES:
                 raise Violation(
-                    f"concurrency key {lane} has {inside[lane]} runs at the {book} of {entry}"
+                    f"concurrency key {lane} has {inside[lane]} runs active, over its limit (at "
+                    f"the {book!r} record of {entry})"
                 )
     return filled
 

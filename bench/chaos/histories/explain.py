@@ -36,11 +36,13 @@ def explain(search: Search) -> str:
     states = sorted({str(each.state) for each in search.furthest})
     shown, left_out = _around(search, wrong)
     lines = [
-        f"{wrong.key}: no order of the calls explains client {wrong.client}:"
-        f" {wrong} (from {wrong.start} to {wrong.end})",
-        "All calls that ended before it can be put in order. Then the key is: "
+        (
+            f"{wrong.key}: not linearizable: no order of the calls explains client {wrong.client}: "
+            f"{wrong} (from {wrong.start} to {wrong.end})"
+        ),
+        "All calls that ended before this one are linearizable. After them the key is: "
         + "; or ".join(states),
-        f"The calls from the last moment at which none was in flight{left_out}:",
+        f"The calls since the key was last idle{left_out}:",
         table(shown),
     ]
     unused = [
@@ -49,7 +51,10 @@ def explain(search: Search) -> str:
         if each.start < wrong.end and not all(one.used >> index & 1 for one in search.furthest)
     ]
     if unused:
-        lines += ["Calls without an answer that might have come in between:", table(unused)]
+        lines += [
+            "Calls without a response that might have taken effect in between:",
+            table(unused),
+        ]
     return "\n".join(lines)
 
 

@@ -55,6 +55,6 @@ def _last_read(operations: list[Operation]) -> bytes | None:
     reads = [each for each in operations if each.kind is Kind.GET and each.answer is not None]
     last = max(reads, key=lambda each: each.start)
     late = [each for each in operations if each.outcome is Outcome.OK and each.end > last.start]
-    assert late == [last], f"{last.key} must be read after everything else"
+    assert late == [last], f"the history of {last.key} must end with a read after all other calls"
     assert last.answer is not None
     return last.answer.value

@@ -193,9 +193,9 @@ class Search:
         self.tried += 1
         if self.tried > self._limit:
             raise Undecided(
-                f"gave up after {self.tried} configurations, with {len(self.answered)} answered"
-                f" calls and {len(self.open)} without an answer; if it is wrong, then here:\n"
-                + explain(self)
+                f"the linearizability check gave up after {self.tried} configurations, with "
+                f"{len(self.answered)} completed calls and {len(self.open)} without a response; "
+                "the possible violation is:\n" + explain(self)
             )
 
     def _note(self, configuration: Configuration, end: int) -> None:

@@ -14,7 +14,7 @@ from operator import itemgetter
 from bench.chaos.result import Check, Phase, Round, Status, WriteWait
 
 CLAIM = "While a majority is connected, every partition commits within the bound."
-RULE = "1 s + 6 round trips + 4 syncs after a kill, and 2 syncs more while leaders may hand over"
+RULE = "1 s + 6 round trips + 4 syncs after a kill, plus 2 syncs during leadership transfers"
 _SHOWN_MAX = 20
 
 Span = tuple[float, float]
@@ -80,7 +80,10 @@ def checks(subject: str, rounds: Iterable[Round]) -> list[Check]:
         return []
     judged = [(each, each.worst) for each in phases if each.worst and could_fail(each)]
     if not judged:
-        why = "The machine was too busy: in no phase did it run a majority for a whole bound."
+        why = (
+            "The machine was too busy to check liveness: in no phase did a majority of the nodes "
+            "get CPU time for the length of the time limit."
+        )
         return [Check(subject, CLAIM, "", Status.INCONCLUSIVE, why)]
     phase, wait = max(judged, key=lambda x: (x[1].seconds - x[1].allowance_s) / x[0].bound_s)
     evidence = (
@@ -90,7 +93,7 @@ def checks(subject: str, rounds: Iterable[Round]) -> list[Check]:
     late = [_explained(*each) for each in judged if is_late(each[0])]
     if not late:
         return [Check(subject, CLAIM, evidence)]
-    rule = f"The bound is {RULE}. The allowance is time that the machine withheld."
+    rule = f"The bound is {RULE}. The allowance is time in which the machine did not run the nodes."
     return [Check(subject, CLAIM, evidence, Status.FAILED, "\n".join([*late[:_SHOWN_MAX], rule]))]
 
 

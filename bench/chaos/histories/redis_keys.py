@@ -66,14 +66,17 @@ def check_keys(name: str, calls: Sequence[Call]) -> int:
     for write in applied:
         for key, count in zip(write.keys, write.counts, strict=False):
             if count != 1 and key not in _ANSWER_LENGTH:
-                raise Violation(f"{name}: the {key} says that this is not its first run: {write}")
+                raise Violation(
+                    f"{name}: the reply for the {key} shows that this write was applied more than "
+                    f"once: {write}"
+                )
     order = sorted([*applied, *reads], key=lambda each: each.end)
     before = _constraints(order)
     if stuck := _stuck(before):
         lines = [f"{name}: no order of the calls explains their replies."]
         cycle = [order[at] for at in _cycle(before, stuck)]
         for one, other in pairwise([*cycle, cycle[0]]):
-            lines += [f"  {one}", f"    comes before the next, as {_reason(one, other)}"]
+            lines += [f"  {one}", f"    must precede the next call, because {_reason(one, other)}"]
         raise Violation("\n".join([*lines, f"  {cycle[0]}"]))
     return sum(each.outcome is Outcome.UNKNOWN for each in applied)
 
@@ -85,12 +88,19 @@ def _check_tokens(name: str, read: Call, key: str, tokens: Tokens, writes: dict[
     for length, token in enumerate(tokens, 1):
         write = writes.get(token)
         if write is None or key not in write.keys:
-            raise Violation(f"{name}: nobody has added {token!r} to the {key}: {read}")
+            raise Violation(
+                f"{name}: a read found {token!r} in the {key}, but no client added it: {read}"
+            )
         if write.outcome is Outcome.FAILED:
-            raise Violation(f"{name}: the reply was 'not run', yet the {key} has it: {write}")
+            raise Violation(
+                f"{name}: the reply was 'not run', but the write took effect in the {key}: {write}"
+            )
         told = write.counts[write.keys.index(key)] if write.counts else length
         if told != length and key in _ANSWER_LENGTH:
-            raise Violation(f"{name}: it was told place {told} of the {key}, not {length}: {write}")
+            raise Violation(
+                f"{name}: the reply reported position {told} in the {key}, but a read found "
+                f"{length}: {write}"
+            )
 
 
 def _constraints(order: Sequence[Call]) -> list[int]:
@@ -147,11 +157,11 @@ def _cycle_of(last: int, before: list[int], stuck: list[int]) -> Iterator[list[i
 
 def _reason(one: Call, other: Call) -> str:
     if one.end < other.start:
-        return "it ended before that began"
+        return "it ended before the next call began"
     for key, tokens in zip(other.keys, other.found, strict=False):
         if one.token in tokens:
-            return f"that found it in the {key}"
+            return f"the next call saw its write in the {key}"
     for key, tokens in zip(one.keys, one.found, strict=False):
         if key in other.keys and other.token not in tokens:
             return f"it did not find {other.token} in the {key}"
-    return "a read found them in this order"
+    return "a read saw their writes in this order"

@@ -41,11 +41,11 @@ def check_pops(name: str, pushes: Sequence[Call], pops: Sequence[Pop], left: Tok
     for token, count in found.items():
         push = pushed.get(token)
         if push is None or (token in taken and taken[token].end < push.start):
-            raise Violation(f"{name}: the list gave {token!r}, which nobody had pushed")
+            raise Violation(f"{name}: the list returned {token!r}, which nobody had pushed")
         if push.outcome is Outcome.FAILED:
-            raise Violation(f"{name}: the reply was 'not run', yet the list had it: {push}")
+            raise Violation(f"{name}: the reply was 'not run', but the push took effect: {push}")
         if count > 1:
-            raise Violation(f"{name}: the list gave it {count} times: {push}")
+            raise Violation(f"{name}: the list returned the same element {count} times: {push}")
     wrong = [
         f"  {push}\n    {fate}"
         for push in pushes
@@ -53,7 +53,10 @@ def check_pops(name: str, pushes: Sequence[Call], pops: Sequence[Pop], left: Tok
     ]
     unknown = sum(each.outcome is Outcome.UNKNOWN for each in pops)
     if len(wrong) > unknown:
-        first = f"{name}: {unknown} pops had no answer, which does not explain these elements:"
+        first = (
+            f"{name}: more elements are lost or out of order than {unknown} pops without a "
+            "response can explain:"
+        )
         raise Violation("\n".join([first, *wrong]))
 
 
@@ -69,12 +72,12 @@ def _fate(
             return "is lost"
         for token in left[: left.index(push.token)]:
             if push.end < pushed[token].start:
-                return f"stands behind {token}, which was pushed later"
+                return f"is behind {token}, which was pushed later"
     for pop in answered:
         if own is not None and pop.end >= own.start:
             continue
         if pop.token is not None and push.end < pushed[pop.token].start:
-            return f"was passed over: {pop}"
+            return f"was skipped by: {pop}"
         # A blocking pop may time out in the line behind others, although the list has elements.
         if pop.token is None and not pop.is_blocking and push.end < pop.start:
             return f"was not found: {pop}"

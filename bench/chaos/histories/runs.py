@@ -48,7 +48,7 @@ def judge_runs(accounts: list[RunAccount], executed: set[str], effects: list[str
         if mistake := _mistake(account, executed, own):
             raise Violation(f"{mistake}\n  {account}\n  effects: {own}")
     if posted:
-        raise Violation(f"effects without a run: {dict(posted)}")
+        raise Violation(f"found outbox effects without a run that wrote them: {dict(posted)}")
 
 
 def judge_results(accounts: Iterable[RunAccount], executed: set[str]) -> None:
@@ -62,7 +62,10 @@ def judge_counters(counters: Mapping[str, int], effects: Mapping[str, list[str]]
     """Each record came with an increment of the counter of the same name. Raises Violation."""
     for name, records in effects.items():
         if counters[name] != len(records):
-            raise Violation(f"{name}: {counters[name]} increments, {len(records)} records")
+            raise Violation(
+                f"{name}: the outbox counts differ: {counters[name]} increments, {len(records)} "
+                "records"
+            )
 
 
 def judge_kept(
@@ -80,7 +83,10 @@ def judge_kept(
     everywhere: dict[int, set[tuple[str, str]]] = {}
     for partition, runs in replicas:
         if wrong := [run for run in runs if run[1] not in keys or run[2] != "completed"]:
-            raise Violation(f"partition {partition}: not completed, or never started: {wrong[:5]}")
+            raise Violation(
+                f"partition {partition} has runs that are not completed or that no client "
+                f"started: {wrong[:5]}"
+            )
         found = Counter(run[:2] for run in runs)
         anywhere[partition] |= found
         everywhere[partition] = everywhere.get(partition, set(found)) & found.keys()
@@ -106,11 +112,11 @@ def _mistake(account: RunAccount, executed: set[str], effects: list[str] | None)
     mistakes = {
         "a run began twice": account.created > 1,
         "a run has two results": any(each != result for each in account.results),
-        "a step has the result of another": steps != [[account.key, each] for each in STEPS],
-        "a step has a result that no execution gave": not executed.issuperset(result.drawn),
-        "a message has ended two waits": len(set(result.received)) < len(result.received),
-        "messages are lost, invented or out of order": certain != account.sent,
-        "the effects are not those of the result": effects
+        "a step has the result of another step": steps != [[account.key, each] for each in STEPS],
+        "a step has a result that no execution returned": not executed.issuperset(result.drawn),
+        "a run received the same message twice": len(set(result.received)) < len(result.received),
+        "messages are lost, out of order or were never sent": certain != account.sent,
+        "a run's outbox writes do not match its result": effects
         not in (None, result.drawn + result.received),
     }
     return next((text for text, is_made in mistakes.items() if is_made), None)

@@ -68,7 +68,9 @@ class Timing:
     def __str__(self) -> str:
         if not self.has_own_clock:
             return f"clocks may differ by {self.slack_s:.1f} s"
-        return f"clocks jumped in {len(self.unsteady)} spans" if self.unsteady else "one clock"
+        return (
+            f"clocks jumped during {len(self.unsteady)} intervals" if self.unsteady else "one clock"
+        )
 
     def _next_span(self, moment: float) -> Span | None:
         """The first that is not over at this moment."""

@@ -75,7 +75,9 @@ def check_transfers(
     if journal is not None:
         last = reads[-1]
         if last.count != len(applied):
-            raise Violation(f"{name}: {len(applied)} transfers took effect, not all in {last}")
+            raise Violation(
+                f"{name}: {len(applied)} transfers took effect, but some are missing from {last}"
+            )
         _check_journal(name, journal, applied)
     return applied
 
@@ -86,18 +88,20 @@ def _check_read(name: str, read: Read, writers: dict[State, Transfer]) -> None:
             continue
         writer = writers.get(state)
         if writer is None:
-            raise Violation(f"{name}: nobody has written {state}, which is in {read}")
+            raise Violation(f"{name}: no transfer wrote {state}, which appears in {read}")
         if writer.outcome is Outcome.FAILED or read.end < writer.start:
-            raise Violation(f"{name}: {read} shows what was not committed: {writer}")
+            raise Violation(f"{name}: {read} shows a transfer that was not committed: {writer}")
         for other in writer.written if read.count is not None else ():
             if read.states[other.account].changes < other.changes:
-                raise Violation(f"{name}: {read} shows a part of {writer}")
+                raise Violation(f"{name}: {read} shows only a part of {writer}")
     if read.count is None:
         return
     if total := sum(each.balance for each in read.states):
         raise Violation(f"{name}: the balances add up to {total}, not to 0, in {read}")
     if sum(each.changes for each in read.states) != 2 * read.count:
-        raise Violation(f"{name}: the counter says {read.count} transfers, unlike {read}")
+        raise Violation(
+            f"{name}: the counter says {read.count} transfers, which does not match {read}"
+        )
 
 
 def _applied(name: str, known: list[State], writers: dict[State, Transfer]) -> set[int]:
@@ -109,7 +113,8 @@ def _applied(name: str, known: list[State], writers: dict[State, Transfer]) -> s
             other = successors.setdefault((state.account, state.changes), transfer)
             if other is not transfer:
                 raise Violation(
-                    f"{name}: an update is lost, as both took effect:\n  {other}\n  {transfer}"
+                    f"{name}: an update is lost, because two conflicting transfers both "
+                    f"committed:\n  {other}\n  {transfer}"
                 )
     return set(applied)
 
@@ -140,7 +145,9 @@ def _check_fresh(name: str, transfers: Sequence[Transfer], reads: Sequence[Read]
 def _check_journal(name: str, journal: Sequence[int], applied: set[int]) -> None:
     for number, times in Counter(journal).items():
         if number not in applied:
-            raise Violation(f"{name}: the journal has transfer {number}, and no account has")
+            raise Violation(
+                f"{name}: the journal has transfer {number}, but no account reflects it"
+            )
         if times > 1:
             raise Violation(f"{name}: the journal has transfer {number} {times} times")
     if missing := applied.difference(journal):

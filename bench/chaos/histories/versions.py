@@ -22,11 +22,13 @@ def check_versions(operations: Iterable[Operation], what: str) -> list[Operation
     writes = sorted((each for each in operations if version_made(each)), key=version_made)
     for one, other in pairwise(writes):
         if version_made(one) == version_made(other):
-            raise Violation(f"{what}: two writes made one version\n{table([one, other])}")
+            raise Violation(f"{what}: two writes returned the same version\n{table([one, other])}")
     earliest: Operation | None = None
     for write in reversed(writes):
         if earliest is not None and earliest.end < write.start:
-            raise Violation(f"{what}: versions went back\n{table([earliest, write])}")
+            raise Violation(
+                f"{what}: a later write returned a lower version\n{table([earliest, write])}"
+            )
         if earliest is None or write.end < earliest.end:
             earliest = write
     return writes

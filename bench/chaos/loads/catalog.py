@@ -11,9 +11,9 @@ from bench.chaos.loads.transactions import Transactions
 _ABOUT: dict[type[Load], str] = {
     Keys: "reads, writes, compare-and-swap and counters",
     Queues: "queues, streams, consumer groups and workers",
-    Transactions: "several keys at once",
-    Redis: "the data types of Redis, over its protocol",
-    Runs: "durable functions, whose workers fail too",
+    Transactions: "transactions over several keys",
+    Redis: "Redis data types, over the Redis protocol",
+    Runs: "durable functions, including worker failures",
     Events: "events, schedules and workflows",
 }
 LOADS = {each.name: each for each in _ABOUT}

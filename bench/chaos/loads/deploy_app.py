@@ -50,7 +50,7 @@ async def order(ctx: Context, key: str) -> list[str]:
         _say(STORED, key, step, task.task)
 
     if BUILD == "raising" and task.step_count:  # A new run would fail rightly.
-        raise NonRetryableError("a bad deploy")
+        raise NonRetryableError("deliberate failure that simulates a bad deploy")
     await do("reserve")
     if BUILD == "inserted":
         await do("audit")

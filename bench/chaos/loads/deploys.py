@@ -63,11 +63,13 @@ class Deploys:
         key = f"before-{self._deploys}"
         run_id = await self._start(key)
         self._witness = key, run_id
-        await self._status(run_id, "an order waits", lambda it: it.state == "waiting")
+        await self._status(run_id, "an order's run is waiting", lambda it: it.state == "waiting")
         for place in range(_PLACES):
             await self._workers.replace(place, ("worker", build))
         await self._ship(run_id)
-        status = await self._status(run_id, "an order meets the new code", lambda it: it.blocked)
+        status = await self._status(
+            run_id, "an order's run is replayed by the newly deployed code", lambda it: it.blocked
+        )
         self._blocked += bool(status.blocked)
 
     async def roll_back(self) -> None:
@@ -77,13 +79,13 @@ class Deploys:
         for place in range(_PLACES - 1):
             await self._workers.replace(place, ("worker", FIRST))
         key, run_id = self._witness
-        await self._status(run_id, "a blocked order goes on after the rollback", lambda _: False)
+        await self._status(run_id, "a blocked run continues after the rollback", lambda _: False)
         await self._finish(key, run_id)
 
         async def have_ended() -> bool:
             return None not in self._ends.values()
 
-        await eventually("all orders end while workers of both builds serve", have_ended)
+        await eventually("all orders finish while workers of both builds are running", have_ended)
         await self._workers.replace(_PLACES - 1, ("worker", FIRST))
         self._may_start.set()
 
@@ -97,8 +99,8 @@ class Deploys:
             return []
         claim = "No deploy repeats a stored step or causes a compensation, and all runs end."
         evidence = (
-            f"{len(self._ends):,} sagas with {steps:,} steps; deploys and rollbacks:"
-            f" {self._deploys:,}, seen to block a run: {self._blocked:,}"
+            f"{len(self._ends):,} sagas with {steps:,} steps; deploys and rollbacks: "
+            f"{self._deploys:,}, seen to block a run: {self._blocked:,}"
         )
         return [(claim, evidence)]
 

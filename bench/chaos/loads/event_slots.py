@@ -35,4 +35,4 @@ class ScheduleSlots(Gateway):
 
 
 def _no_caller() -> NoReturn:
-    raise AssertionError("ids are derived without a request")
+    raise AssertionError("deriving a run id must not send a request")

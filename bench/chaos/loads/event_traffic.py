@@ -88,7 +88,9 @@ class Customers:
         if self._rng.random() >= _GIVES_UP:
             first, again = await self._calls.insist(emit), await self._calls.insist(emit)
             if not again.existed or (again.id, again.runs) != (first.id, first.runs):
-                raise Violation(f"the key {order} gave {first}, and then {again}")
+                raise Violation(
+                    f"the idempotency key {order} returned {first} at first, but {again} on a retry"
+                )
             self.told["order.placed"].append(order)
         elif not await self._once("order.placed", order, emit):
             return
@@ -165,4 +167,4 @@ async def _status(run: str, client: FloClient) -> RunInfo:
 
 def _expect(what: str, found: object, wanted: object) -> None:
     if found != wanted:
-        raise Violation(f"{what} is {found!r}, and not {wanted!r}")
+        raise Violation(f"{what} is {found!r}, expected {wanted!r}")

@@ -93,11 +93,13 @@ class Events(Load):
             patient = self._calls.patient
             return (await patient.ended(patient.client.emit("probe", None))).outcome is Outcome.OK
 
-        await eventually("a further event is stored", is_stored)
+        await eventually("another event is stored", is_stored)
         self._stories.check_going()
         for name in self._shop.scheduled:
             silent_s = time.monotonic() - self._ledger.written_at.get(name, self._began)
-            assert silent_s < OVERDUE_S, f"the schedule of {name} has rested for {silent_s:.0f} s"
+            assert silent_s < OVERDUE_S, (
+                f"the schedule of {name} has not fired for {silent_s:.0f} s"
+            )
 
     def judge(self, *, has_ended: bool) -> list[Check]:
         customers, ledger = self._customers, self._ledger
@@ -166,8 +168,8 @@ class Events(Load):
             return not resting
 
         with suppress(AssertionError):
-            await eventually("the schedules go on", have_run)
-        assert not resting, f"these schedules do not go on: {sorted(resting)}"
+            await eventually("the schedules fire again", have_run)
+        assert not resting, f"these schedules have stopped firing: {sorted(resting)}"
 
     async def _pause(self, client: FloClient) -> None:
         for function in self._shop.scheduled:
@@ -222,16 +224,20 @@ class Events(Load):
         return [
             (
                 "An acknowledged event or record is stored once, any other at most once.",
-                f"{events:,} events, {records:,} records;"
-                f" {sum(map(len, maybe.values())):,} without an answer, {late:,} of them stored",
+                (
+                    f"{events:,} events, {records:,} records; {sum(map(len, maybe.values())):,} "
+                    f"without a response, {late:,} of them stored"
+                ),
             ),
             (
                 "Each event starts one run of each function, and each record one workflow.",
-                f"{placed:,} events started {placed * (len(self._shop.reactors) + 1):,} runs,"
-                f" {records:,} records as many workflows",
+                (
+                    f"{placed:,} events started {placed * (len(self._shop.reactors) + 1):,} runs; "
+                    f"{records:,} records started one workflow each"
+                ),
             ),
             (
-                "An event ends the waits that it matches, and cancels the run that it names.",
+                "An event wakes the runs that wait for it, and cancels the run that it targets.",
                 f"{2 * ended['pay']:,} waits ended, {ended['withdraw']:,} runs cancelled",
             ),
             ("No concurrency key exceeds its limit.", f"a limit was reached {filled:,} times"),
@@ -240,9 +246,11 @@ class Events(Load):
                 f"{len(told['order']):,} workflows with a signal",
             ),
             (
-                "Every story comes to its end, and no worker ends by itself.",
-                f"{ended.total():,} stories, the longest {self._stories.longest_s:.1f} s;"
-                f" {self._calls.unanswered:,} calls without an answer; {self._workers}",
+                "Every client scenario completes, and no worker exits unexpectedly.",
+                (
+                    f"{ended.total():,} scenarios, the longest {self._stories.longest_s:.1f} s; "
+                    f"{self._calls.unanswered:,} calls without a response; {self._workers}"
+                ),
             ),
         ]
 
@@ -277,6 +285,6 @@ class Events(Load):
                 (run.function, run.state) for run in copy.runs if run.function in shop.functions
             ]
             judge_ends(str(copy.file), ends, may_be_cancelled=shop.hold.name)
-        claim = "In the files of the nodes all runs have ended, and their rows agree."
+        claim = "In the nodes' data files, all runs are finished and their rows are consistent."
         runs = sum(len(each.runs) for each in copies)
         return [(claim, f"{runs:,} copies of runs in {len(copies)} replicas")] if copies else []

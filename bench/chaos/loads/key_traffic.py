@@ -182,7 +182,7 @@ class _Client:
         async def is_answered() -> bool:
             return (await self.call(kind, key, value)).outcome is Outcome.OK
 
-        await eventually(f"a {kind} of {key} is answered after the last fault", is_answered)
+        await eventually(f"a {kind} of {key} gets a response after the last fault", is_answered)
 
 
 def padded(value: bytes) -> bytes:

@@ -69,22 +69,26 @@ class Keys(Load):
         return [
             (
                 "Every key is linearizable.",
-                f"{answered:,} answered calls on {verdict.keys:,} keys,"
-                f" {self._traffic.single_reads:,} of them by readers at single nodes;"
-                f" {unknown:,} writes without an answer",
+                (
+                    f"{answered:,} completed calls on {verdict.keys:,} keys, "
+                    f"{self._traffic.single_reads:,} of them by readers pinned to one node; "
+                    f"{unknown:,} writes without a response"
+                ),
             ),
             (
-                "Versions rise in real time over all keys of a partition.",
-                f"{self._traffic.writes:,} answered writes",
+                "Versions increase in real-time order across all keys of a partition.",
+                f"{self._traffic.writes:,} completed writes",
             ),
             (
                 "No increment counts twice, and none that was acknowledged is missing.",
-                f"{verdict.count(Kind.INCR, Outcome.OK):,} acknowledged,"
-                f" {verdict.count(Kind.INCR, Outcome.UNKNOWN):,} without an answer",
+                (
+                    f"{verdict.count(Kind.INCR, Outcome.OK):,} acknowledged, "
+                    f"{verdict.count(Kind.INCR, Outcome.UNKNOWN):,} without a response"
+                ),
             ),
             (
-                "Clients meet only errors that faults explain, and work at every node in the end.",
-                f"{refused + unknown:,} calls ended with such an error",
+                "Clients see only errors that faults explain, and can use every node afterwards.",
+                f"{refused + unknown:,} calls failed with an expected error",
             ),
         ]
 

@@ -69,7 +69,7 @@ class Reader:
         async def has_all() -> bool:
             return not own or (bool(self.seen) and self.seen[-1].place >= own[-1].place)
 
-        await eventually(f"a reader of {self.stream} is at its end", has_all)
+        await eventually(f"a reader reaches the end of {self.stream}", has_all)
 
 
 class Traffic:

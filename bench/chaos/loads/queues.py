@@ -74,7 +74,7 @@ class Queues(Load):
         evidence = Evidence(*map(sum, zip(*self.evidence.values(), strict=True)))
         check_enough(counts, evidence, timing)
         if not all(each.certain for each in self._worked):
-            raise TooLittle("the workers were given nothing to do: let the run last longer")
+            raise TooLittle("the workers received no messages: let the run last longer")
         claims = [*_of_deliveries(counts, evidence, timing), self._of_logs(), self._of_workers()]
         return [Check(self.name, *each) for each in (*claims, *of_restarts)]
 
@@ -91,7 +91,7 @@ class Queues(Load):
         handled = sum(len(each.handled) for each in self._worked)
         again = sum(each.handled.total() for each in self._worked) - handled
         return (
-            "Workers handle all that was put in and nothing else, and leave no dead letter.",
+            "Workers handle exactly the messages that were sent, and leave no dead letter.",
             f"{handled:,} messages and records; {again:,} were handled again",
         )
 
@@ -101,18 +101,23 @@ def _of_deliveries(
 ) -> list[tuple[str, str]]:
     return [
         (
-            "No message is lost, invented or doubled, and batches are whole.",
-            f"{evidence.delivered:,} messages and records, {counts['batch']:,} batches;"
-            f" {counts['unknown']:,} calls without an answer",
+            "No message is lost, duplicated or fabricated, and batches are atomic.",
+            (
+                f"{evidence.delivered:,} messages and records, {counts['batch']:,} batches; "
+                f"{counts['unknown']:,} calls without a response"
+            ),
         ),
         (
             "No message is leased to two consumers at once.",
-            f"{evidence.sure:,} of {evidence.delivered + evidence.again:,} deliveries with a sure"
-            f" lease, {counts['held']:,} held for seconds, {evidence.again:,} repeated; {timing}",
+            (
+                f"{evidence.sure:,} of {evidence.delivered + evidence.again:,} deliveries with a "
+                f"provably valid lease, {counts['held']:,} held for seconds, {evidence.again:,} "
+                f"repeated; {timing}"
+            ),
         ),
         (
             "No message is acknowledged twice, or delivered after its acknowledgement.",
-            f"{evidence.certain:,} acknowledgements within a sure lease",
+            f"{evidence.certain:,} acknowledgements within a provably valid lease",
         ),
     ]
 
@@ -123,7 +128,10 @@ def check_enough(counts: Counter[str], evidence: Evidence, timing: Timing) -> No
         if not counts[kind]:
             raise TooLittle(f"no call of the kind {kind!r} succeeded: let the run last longer")
     if not evidence.sure or not evidence.certain:
-        raise TooLittle(f"no lease was sure when its message was acknowledged ({timing})")
+        raise TooLittle(
+            "cannot check acknowledgements: no lease was provably valid when its message was "
+            f"acknowledged ({timing})"
+        )
 
 
 def targets_in(namespace: str, partitions: int) -> list[Target]:

@@ -180,20 +180,20 @@ class Redis(Load):
         pops = [pop for each in self._all for pop in each.pops]
         taken = Counter(each.is_blocking for each in pops if each.token)
         if missing := self._missing():
-            raise TooLittle(f"Redis clients had no success with: {', '.join(sorted(missing))}")
+            raise TooLittle(f"these Redis operations never succeeded: {', '.join(sorted(missing))}")
         keys = (
-            f"{forms.total()} writes ({forms['MULTI']} by MULTI, {forms['script']} by scripts) and"
-            f" {reads} reads in {len(self._tags)} partitions; {writes[Outcome.FAILED]} writes not"
-            f" run; {writes[Outcome.UNKNOWN]} without an answer, of which {late} took effect"
+            f"{forms.total()} writes ({forms['MULTI']} by MULTI, {forms['script']} by scripts) "
+            f"and {reads} reads in {len(self._tags)} partitions; {writes[Outcome.FAILED]} writes "
+            f"not run; {writes[Outcome.UNKNOWN]} without a response, of which {late} took effect"
         )
         lists = (
-            f"{pushed} pushed, {taken.total()} popped ({taken[True]} by BLPOP);"
-            f" {sum(each.outcome is Outcome.UNKNOWN for each in pops)} pops without an answer"
+            f"{pushed} pushed, {taken.total()} popped ({taken[True]} by BLPOP); "
+            f"{sum(each.outcome is Outcome.UNKNOWN for each in pops)} pops without a response"
         )
-        claim = "Each command, MULTI and script on six Redis types ran once, at one moment."
+        claim = "Each command, MULTI and script on six Redis types ran once, atomically."
         return [
             Check(self.name, claim, keys),
-            Check(self.name, "Lists gave out each element once, and in order.", lists),
+            Check(self.name, "Lists returned each element once, and in order.", lists),
         ]
 
     def _generation(self, tag: str) -> KeyGeneration:

@@ -97,14 +97,18 @@ def _audit_lanes(txn: ReadTransaction, runs: list[Run]) -> None:
     assert all(run.state == DELAYED for run in runs if 0 < run.gate < INSIDE)
     for run in runs:
         if run.state in (READY, HELD) and not (run.state == READY and run.paused):
-            assert run.gate in (0, INSIDE), "a run can be taken without a place in its lane"
+            assert run.gate in (0, INSIDE), (
+                "a run is available to workers without holding a concurrency slot"
+            )
         assert not (run.state == READY and run.due_ms) or run.favourite
     assert not any(run.gate for run in runs if run.has_ended)
     gates = Counter((run.lane, run.gate) for run in runs)
     pending = {(run.lane, run.key) for run in runs if run.gate == BEFORE}
     for key, lane in stored.items():
         assert (lane.inside, lane.queued) == (gates[key, INSIDE], gates[key, QUEUED])
-        assert lane.inside or not lane.queued, "a run is queued in an empty lane"
+        assert lane.inside or not lane.queued, (
+            "a run is queued although its concurrency key has no active run"
+        )
         assert not lane.pending or (key, lane.pending) in pending
         assert bool(lane.at_ms) != bool(lane.inside or lane.queued or lane.pending)
     timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == flow_control.LANE_TIMER]
@@ -119,7 +123,7 @@ def _audit_listens(txn: ReadTransaction, runs: list[Run]) -> None:
         assert len(cancellers) == run.listens
         assert not (run.has_ended and cancellers)
         keys.update(cancellers, *[row[1:] for _, row in rows.scan(txn, run, rows.WAIT)])
-    assert keys_of(txn, Table.LISTENS) == sorted(keys), "LISTENS and the runs differ"
+    assert keys_of(txn, Table.LISTENS) == sorted(keys), "the LISTENS index does not match the runs"
 
 
 def _audit_run(txn: ReadTransaction, run: Run) -> None:
@@ -150,4 +154,6 @@ def _audit_run(txn: ReadTransaction, run: Run) -> None:
     assert run.memo_bytes == len(memo)
     assert run.at_ms == run.next_ms()
     assert not (run.has_ended and waits)
-    assert not (run.state == WAITING and steps.has_news(run)), "a run sleeps on"
+    assert not (run.state == WAITING and steps.has_news(run)), (
+        "a waiting run should have been woken"
+    )

@@ -112,12 +112,14 @@ class ScenarioRunner:
     def check_going(self) -> None:
         """Raises AssertionError, so that a long run does not go on for an hour after a loss."""
         late = [name for name, since in self._open.items() if time.monotonic() > since + OVERDUE_S]
-        assert not late, f"these stories have not ended within {OVERDUE_S:.0f} s: {late}"
+        assert not late, f"these client scenarios did not finish within {OVERDUE_S:.0f} s: {late}"
 
     async def close(self) -> None:
         """Begins no further story, and waits for the open ones. Raises AssertionError."""
         self._closing.set()
         until = time.monotonic() + PATIENCE_S
         while self._open:
-            assert time.monotonic() < until, f"these stories do not end: {list(self._open)}"
+            assert time.monotonic() < until, (
+                f"these client scenarios did not finish: {list(self._open)}"
+            )
             await asyncio.sleep(AGAIN_S)

@@ -100,7 +100,7 @@ class Workers:
         codes = [each.popen.poll() for each in self.processes]
         if set(codes) != {None}:
             said = self._log.read_bytes()[-_LOG_BYTES:].decode(errors="replace")
-            raise AssertionError(f"a worker has ended by itself, exit codes {codes}:\n{said}")
+            raise AssertionError(f"a worker exited unexpectedly, exit codes {codes}:\n{said}")
 
     def kill(self, name: str, since: float | None = None) -> None:
         """kill -9. `since`: from when the process has hung. Raises AssertionError."""
@@ -109,7 +109,7 @@ class Workers:
         process = self.processes[place]
         process.kill()
         code = process.popen.returncode
-        assert code == -signal.SIGKILL, f"{name} has ended by itself with code {code}"
+        assert code == -signal.SIGKILL, f"{name} exited unexpectedly with code {code}"
         self.processes[place] = self._start(place)
         self.faults["killed"] += 1
         self.spans.append((f"kill of the {self._places[place][0]}", name, since, time.monotonic()))

@@ -71,7 +71,9 @@ class Runs(Load):
                     hurting = group.create_task(self._workers.hurt())
                     await scene.healed.wait()
                     with suppress(AssertionError):  # The judge says that it is too little.
-                        await eventually("faults of workers repeat a step", self._has_bitten)
+                        await eventually(
+                            "a worker fault causes a step to run again", self._has_bitten
+                        )
                     hurting.cancel()
                     await self._stories.close()
                 self._workers.check_alive()
@@ -95,7 +97,7 @@ class Runs(Load):
                 return True
             return False
 
-        await eventually("a further run ends", has_ended)
+        await eventually("another run finishes", has_ended)
         self._stories.check_going()
 
     def judge(self, *, has_ended: bool) -> list[Check]:
@@ -114,7 +116,10 @@ class Runs(Load):
         judge_counters(self._counters, self._effects)
         found = [*self._findings(len(effects), repeated(executed)), *deployed, *self._judge_files()]
         if not self._is_enough(executed):
-            raise TooLittle(f"{repeated(executed)} steps were executed again, by {self._workers}")
+            raise TooLittle(
+                f"too few worker faults took effect: {repeated(executed)} steps were executed "
+                f"again after {self._workers}"
+            )
         return [Check(self.name, claim, evidence) for claim, evidence in found]
 
     async def run(self, key: str) -> None:
@@ -178,30 +183,35 @@ class Runs(Load):
 
         await wait_for_posts(self.scene.cluster)
         with suppress(AssertionError):  # The judge says which are missing.
-            await eventually("the effects of all runs arrive", are_complete)
+            await eventually("the outbox writes of all runs arrive", are_complete)
 
     def _findings(self, effects: int, again: int) -> list[tuple[str, str]]:
         results = [each.results[0] for each in self._accounts]
         unanswered = sum(len(each.maybe_sent) for each in self._accounts)
         return [
             (
-                "Each key makes one run, which ends with one result.",
-                f"{len(results):,} runs with a job each,"
-                f" the longest {self._stories.longest_s:.1f} s;"
-                f" {self._calls.unanswered:,} calls without an answer",
+                "Each idempotency key creates one run, which ends with one result.",
+                (
+                    f"{len(results):,} runs with a job each, the longest "
+                    f"{self._stories.longest_s:.1f} s; {self._calls.unanswered:,} calls without a "
+                    "response"
+                ),
             ),
             (
-                "One execution of each step counts, and no worker ends by itself.",
+                "Each step stores the result of one execution, and no worker exits unexpectedly.",
                 f"{sum(len(each.drawn) for each in results):,} steps, {again:,} executed again;"
                 f" {self._workers}",
             ),
             (
-                "Each acknowledged message ends one wait, in the order of sending.",
-                f"{sum(len(each.received) for each in results):,} received, {unanswered:,} sent"
-                f" without an answer, {sum(each.time_outs for each in results):,} time-outs",
+                "A run receives each acknowledged message once, in the order sent.",
+                (
+                    f"{sum(len(each.received) for each in results):,} received, {unanswered:,} "
+                    "sent without a response, "
+                    f"{sum(each.time_outs for each in results):,} timeouts"
+                ),
             ),
             (
-                "Each write of an outbox takes effect once, and in order.",
+                "Each outbox write takes effect once, and in order.",
                 f"{effects:,} records and as many increments",
             ),
         ]
@@ -223,7 +233,7 @@ class Runs(Load):
             for each in copies
         ]
         judge_kept(replicas, functions, keys, due)
-        claim = "The files of the nodes hold each run once, completed, and their rows agree."
+        claim = "The nodes' data files hold each run once, completed, with consistent rows."
         runs = sum(len(each.runs) for each in copies)
         return [(claim, f"{runs:,} copies of runs in {len(copies)} replicas")]
 
@@ -231,5 +241,5 @@ class Runs(Load):
 async def _counter(name: str, client: FloClient) -> int:
     counter = await client.kv.get(name)
     value = 0 if counter is None else counter_value(counter.value)
-    assert value is not None, f"{name} is no counter: {counter}"
+    assert value is not None, f"{name} is not a counter: {counter}"
     return value

@@ -42,8 +42,8 @@ async def check_unused(client: FloClient, functions: Collection[str]) -> None:
     """Raises TooLittle, since the keys of an earlier run would look like runs that began twice."""
     if found := [each.name for each in await client.runs.functions() if each.name in functions]:
         raise TooLittle(
-            f"the namespace {client.namespace!r} has the function {found[0]!r} already:"
-            " use a namespace that is new"
+            f"the namespace {client.namespace!r} already has the function {found[0]!r}: use a new "
+            "namespace"
         )
 
 
@@ -98,7 +98,7 @@ def read_copies(
                 posts.append((file, post))
     for file, post in posts:
         if post[1] == namespace and any(each in marks for each in post if isinstance(each, bytes)):
-            raise Violation(f"{file} has an outbox write left: {post}")
+            raise Violation(f"{file} contains an undelivered outbox write: {post}")
     lacking = set(range(cluster.partitions)) - {each.partition for each in copies}
     assert not (copies and lacking), f"no node has files of the partitions {sorted(lacking)}"
     return copies

@@ -67,8 +67,8 @@ class MessageFlow:
             later = len(self.handled.intersection(range(last + 1, self._latest + 1)))
             if missing and later > OVERTAKEN_MAX and now() > until:
                 raise Violation(
-                    f"{self.name}: stranded: {missing[:10]} reached no handler"
-                    f" within {bound_s:g} s, while {later} later ones did"
+                    f"{self.name}: stranded: {missing[:10]} reached no handler within {bound_s:g} "
+                    f"s, while {later} later messages did"
                 )
             return later > 0 and not missing
 

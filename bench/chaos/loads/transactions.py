@@ -111,14 +111,13 @@ class Transactions(Load):
         if self._committed <= len(self._banks) * _ACCOUNTS // 2:
             raise TooLittle("no transaction was committed before the end of the faults")
         commits = (
-            f"{self._committed} commits in {len(self._banks)} partitions;"
-            f" {self._refusals[ConflictError]} conflicts;"
-            f" {self._refusals[NoSuchTransactionError]} lost with their leader;"
-            f" {outcomes[Outcome.UNKNOWN]} without an answer,"
-            f" of which {applied - self._committed} took effect"
+            f"{self._committed} commits in {len(self._banks)} partitions; "
+            f"{self._refusals[ConflictError]} conflicts; {self._refusals[NoSuchTransactionError]} "
+            f"aborted by a leader change; {outcomes[Outcome.UNKNOWN]} without a response, of "
+            f"which {applied - self._committed} took effect"
         )
         seen = f"{reads[False]} reads of all accounts, {reads[True]} within transactions"
-        claim = "Each transaction took effect once with its outbox, or not at all, as it was told."
+        claim = "Each transaction and its outbox applied once or not at all, as reported."
         return [
             Check(self.name, claim, commits),
             Check(self.name, "Balances added up in every read, and none was stale.", seen),

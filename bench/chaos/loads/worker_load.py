@@ -69,7 +69,7 @@ class WorkerLoad:
         async def all_done() -> bool:
             return self.certain <= self.handled.keys() or not await left()
 
-        what = f"workers have done all of {self.name}"
+        what = f"workers have handled all messages of {self.name}"
         # A worker's lease whose answer was lost lasts 30 s, and twice that after a jump ahead.
         with suppress(AssertionError):
             await eventually(what, all_done)
@@ -78,7 +78,7 @@ class WorkerLoad:
     def judge(self, *, has_ended: bool) -> None:
         """Raises Violation."""
         wrong = {
-            "handled, though nobody put it in": self.handled.keys() - self.certain - self.unknown,
+            "handled but never sent": self.handled.keys() - self.certain - self.unknown,
             "never handled": self.certain - self.handled.keys() if has_ended else set(),
         }
         for what, names in wrong.items():

@@ -55,8 +55,8 @@ class Writes(Load):
         if not has_ended:
             return []
         slowest_s = max((each.recovery_s or 0.0 for each in rounds), default=0.0)
-        claim = "After every fault, every partition takes writes again."
-        evidence = f"{len(rounds)} rounds; at the latest {slowest_s:.1f} s after the healing"
+        claim = "After every fault, every partition accepts writes again."
+        evidence = f"{len(rounds)} rounds; at most {slowest_s:.1f} s after the fault was healed"
         return [Check(self.name, claim, evidence)]
 
     async def _write(self, client: FloClient, partition: int) -> None:

@@ -24,8 +24,8 @@ _LOGO = (
     'stroke-width="2.6" stroke-linecap="round"/></svg>'
 )
 _CALLS = (
-    "A call counts in the second in which it ends. Calls may fail during a fault: the checks ask "
-    "whether any answer was wrong."
+    "Calls are counted in the second in which they end. Calls may fail during a fault: the "
+    "checks look for incorrect responses."
 )
 _GAP = (
     "The gap is the longest time in which some partition acknowledged no write, from the start of "
@@ -41,7 +41,7 @@ _SIDES = {
     True: (
         "majority",
         "With a majority",
-        "most nodes were well and in contact, so writes could go on",
+        "most nodes were healthy and connected, so writes could continue",
     ),
     False: (
         "minority",
@@ -70,7 +70,7 @@ def page_of(result: Result) -> str:
         _gaps(result.rounds),
         _phases([phase for each in result.rounds for phase in each.phases]),
         _checks(result),
-        _card("What was left out", _facts(result.left_out.items())) if result.left_out else "",
+        _card("Skipped fault groups", _facts(result.left_out.items())) if result.left_out else "",
         _run(result),
         "</main></body></html>\n",
     ]
@@ -253,7 +253,7 @@ def _phases(phases: list[Phase]) -> str:
         )
         for each in shown
     )
-    return _card("Under lasting conditions", _table("rounds", header, rows), _PHASES)
+    return _card("Under sustained faults", _table("rounds", header, rows), _PHASES)
 
 
 def _judged(phase: Phase) -> str:

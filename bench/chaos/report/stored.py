@@ -33,13 +33,13 @@ def read(path: Path) -> Result:
         text = file.read(BYTES_MAX + 1)
     try:
         if len(text) > BYTES_MAX:
-            raise ValueError(f"it is larger than {BYTES_MAX >> 20} MiB")
+            raise ValueError(f"the file is larger than {BYTES_MAX >> 20} MiB")
         found = json.loads(text)
         version = _checked(int, _checked(dict, found, "the file").get("format"), "format")
         if version <= FORMAT:
             return cast(Result, _loaded(Result, found, "report"))
     except (ValueError, RecursionError) as error:
-        remedy = f"give the {JSON_FILE} that `flo chaos` wrote"
+        remedy = f"pass the {JSON_FILE} that `flo chaos` wrote"
         raise ValueError(f"{path} is not a report ({error}): {remedy}") from error
     raise ValueError(f"{path} has format {version}, and this release reads {FORMAT}: upgrade Flo")
 

@@ -81,7 +81,7 @@ def test_a_counter_that_is_not_read_at_the_end_is_no_evidence() -> None:
     script = Script()
     script.call(Kind.GET, "counter", Answer())
     script.increment(incremented(1, 1))
-    with pytest.raises(AssertionError, match="after everything else"):
+    with pytest.raises(AssertionError, match="after all other calls"):
         judge(script.history, one_partition, ended=True)
 
 

@@ -114,7 +114,7 @@ class TestBad:
         handled.add(2, "b")
         handled.take(4, "b")
         handled.ack(6, "b", FAILED)
-        handled.refuse("nobody acknowledged")
+        handled.refuse("without an acknowledgement")
 
     @pytest.mark.parametrize("outcome", [None, FAILED])
     def test_invented(self, handled: Script, outcome: Outcome | None) -> None:
@@ -122,7 +122,7 @@ class TestBad:
             handled.add(2, "b", outcome)
         handled.take(4, "b")
         handled.ack(6, "b")
-        handled.refuse("invented")
+        handled.refuse("phantom")
 
     def test_delivered_before_it_was_added(self, handled: Script) -> None:
         handled.add(8, "b")
@@ -133,30 +133,30 @@ class TestBad:
     def test_another_place_than_was_answered(self, script: Script) -> None:
         script.add(0, "a")
         script.take(2, "a", place=7)
-        script.refuse("doubled")
+        script.refuse("duplicated message")
 
     def test_a_batch_twice(self, script: Script) -> None:
         script.add(0, "ab", UNKNOWN)
         for place, payload in enumerate("abab", start=1):
             script.take(2, payload, place=place)
-        script.refuse("doubled")
+        script.refuse("duplicated message")
 
     def test_half_a_batch(self, handled: Script) -> None:
         handled.add(2, "bc", UNKNOWN)
         handled.take(4, "b")
         handled.ack(6, "b")
-        handled.refuse("half a batch")
+        handled.refuse("partial batch")
 
     def test_one_place_for_two(self, handled: Script) -> None:
         handled.add(2, "b", first=1)
-        handled.refuse("one place twice")
+        handled.refuse("assigned the same id")
 
     def test_another_payload(self, script: Script) -> None:
         script.add(0, "a", UNKNOWN)
         script.add(0, "b", UNKNOWN)
         script.take(2, "a", place=1)
         script.take(2, "b", place=1)
-        script.refuse("is there too")
+        script.refuse("has the same id")
 
     def test_reordered(self, handled: Script) -> None:
         handled.add(2, "d")
@@ -195,14 +195,14 @@ class TestBad:
     @pytest.mark.parametrize("added_at", [-0.1, 1.1])
     def test_a_leader_with_another_clock(self, handled: Script, added_at: float) -> None:
         handled.history.taken[0] = handled.history.taken[0]._replace(added_at=added_at)
-        handled.refuse("clock of the leader")
+        handled.refuse("leader's clock")
 
     def test_one_lease_twice(self, script: Script) -> None:
         script.add(0, "a")
         script.take(2, "a")
         script.take(20, "a")
         script.ack(22, "a")
-        script.refuse("one lease twice")
+        script.refuse("lease was granted twice")
 
 
 ADDED = [
@@ -223,11 +223,11 @@ class TestStreams:
         ("log", "match"),
         [
             (LOG[1:], "lost"),
-            (LOG[:4], "half a batch"),
+            (LOG[:4], "only partly stored"),
             ([LOG[1], LOG[0], *LOG[2:]], "reordered"),
-            ([*LOG, Stored((6,), b"a")], "doubled"),
-            ([*LOG, Stored((6,), b"f")], "invented"),
-            ([*LOG[:3], Stored((4,), b"e"), Stored((5,), b"d")], "torn apart"),
+            ([*LOG, Stored((6,), b"a")], "duplicated message"),
+            ([*LOG, Stored((6,), b"f")], "phantom"),
+            ([*LOG[:3], Stored((4,), b"e"), Stored((5,), b"d")], "not contiguous"),
         ],
     )
     def test_bad_logs(self, log: list[Stored], match: str) -> None:
@@ -239,8 +239,8 @@ class TestStreams:
         [
             ([*LOG[:2], *LOG[3:]], "a gap"),
             (LOG[:4], "a gap at the end"),
-            ([*LOG[:2], *LOG[1:]], "reordered or twice"),
-            ([*LOG, LOG[4]], "invented"),
+            ([*LOG[:2], *LOG[1:]], "reordered or duplicated"),
+            ([*LOG, LOG[4]], "phantom"),
         ],
     )
     def test_bad_readers(self, seen: list[Stored], match: str) -> None:

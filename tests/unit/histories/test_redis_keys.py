@@ -40,11 +40,11 @@ WRONG_KEYS = {
         [OPEN, add("b", "hash", 3, 9), read(1, 2, set="a"), read(0, 9, set="", hash="b")],
         "no order",
     ),
-    "invented": ([A, read(2, 3, set="ax")], "nobody has added 'x'"),
-    "in another key": ([A, read(2, 3, hash="a")], "nobody has added 'a' to the hash"),
+    "invented": ([A, read(2, 3, set="ax")], "'x' in the set, but no client added"),
+    "in another key": ([A, read(2, 3, hash="a")], "'a' in the hash, but no client added"),
     "before it was sent": ([B, read(0, 1, set="b")], "found it in the set"),
     "twice": ([add("a", "list", 0, 1), read(2, 3, list="aa")], "has a twice"),
-    "second run": ([add("a", "set", 0, 1, 0)], "not its first run"),
+    "second run": ([add("a", "set", 0, 1, 0)], "applied more than once"),
     "not run": ([replace(A, outcome=FAILED), read(2, 3, set="a")], "'not run'"),
     "torn": ([BOTH, read(1, 2, set="a", hash="")], "did not find a in the hash"),
     "torn in time": ([BOTH, read(1, 2, set="a"), read(3, 4, hash="")], "did not find a"),
@@ -57,7 +57,10 @@ WRONG_KEYS = {
         [OPEN, add("b", "set", 0, 9), read(1, 5, set="a"), read(1, 5, set="b")],
         "no order",
     ),
-    "another length": ([add("a", "string", 0, 1, 2), read(2, 3, string="a")], "told place 2"),
+    "another length": (
+        [add("a", "string", 0, 1, 2), read(2, 3, string="a")],
+        "reported position 2",
+    ),
 }
 
 
@@ -113,8 +116,8 @@ WRONG_POPS = {
     "popped and left": ([pop("a", 4, 5)], "ab", "2 times"),
     "invented": ([pop("x", 4, 5)], "ab", "nobody had pushed"),
     "before it was pushed": ([pop("a", 0, 1), pop("b", 1, 1.5)], "", "nobody had pushed"),
-    "overtaken": ([pop("b", 4, 5), pop("a", 6, 7)], "", "passed over"),
-    "left behind": ([pop("b", 4, 5)], "a", "passed over"),
+    "overtaken": ([pop("b", 4, 5), pop("a", 6, 7)], "", "was skipped by"),
+    "left behind": ([pop("b", 4, 5)], "a", "was skipped by"),
     "left out of order": ([], "ba", "stands behind b"),
     "not found": ([pop(None, 4, 5)], "ab", "not found"),
 }

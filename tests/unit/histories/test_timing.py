@@ -86,7 +86,7 @@ def test_a_jump_explains_a_stamp(stamp, span):
     ("stamp", "span"), [(102, (110, 111)), (102 + HOUR_S, (1, 2)), (99, (1, 2)), (99, (110, 111))]
 )
 def test_a_jump_does_not_explain_every_stamp(stamp, span):
-    with pytest.raises(Violation, match="clock of the leader"):
+    with pytest.raises(Violation, match="leader's clock"):
         judge_deliveries(stamped(stamp), jumps(span))
 
 

@@ -26,7 +26,7 @@ WRONG = {
     "gone again": ([OPEN], [Read(3, 4, (A1,)), NONE], [], "stale or has lost"),
     "refused": ([replace(FIRST, outcome=Outcome.FAILED)], [ONE], [1], "not committed"),
     "before its commit": ([FIRST], [Read(0, 0.5, (A1,)), ONE], [1], "not committed"),
-    "invented": ([FIRST], [Read(3, 4, (A1._replace(balance=9),))], None, "nobody has written"),
+    "invented": ([FIRST], [Read(3, 4, (A1._replace(balance=9),))], None, "no transfer wrote"),
     "torn": ([OPEN], [Read(3, 4, (A1, B0, C0), 1)], None, "a part of transfer 1"),
     "counted twice": ([FIRST], [replace(ONE, count=2)], [1], "counter says 2"),
     "not counted": ([FIRST], [replace(ONE, count=0)], [1], "counter says 0"),
@@ -39,7 +39,7 @@ WRONG = {
     ),
     "not posted": ([FIRST, SECOND], [TWO], [1], "lacks 1 transfers, first 2"),
     "posted twice": ([FIRST], [ONE], [1, 1], "2 times"),
-    "only posted": ([OPEN], [NONE], [1], "no account has"),
+    "only posted": ([OPEN], [NONE], [1], "no account reflects"),
 }
 
 
