@@ -172,6 +172,9 @@ CHUNKED_STRINGS: Final = 20
 QUOTAS: Final = 20
 """From this level on queues count their bytes, and queues and namespaces can have limits."""
 
+REWORDED_TEXTS: Final = 20
+"""From this level on the messages in `primitives/stored_texts.py` have their present wording."""
+
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
 """In the number of a LEVEL entry: the cluster is new, and gets the defaults of the level."""

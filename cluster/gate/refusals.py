@@ -246,9 +246,10 @@ def queue_full(result: Sequence[Any]) -> str:
     """The message for a `QUEUE_FULL` result."""
     namespace, _, name = result[1].decode(errors="replace").partition("\x00")
     unit, limit, used, added = result[2].decode(), result[3], result[4], result[5]
+    noun = unit.removesuffix("s") if used == 1 else unit
     remedy = "send less at once" if added > limit else "retry when consumers have caught up"
     return (
-        f"the queue {name[:64]!r} in namespace {namespace!r} holds {used} {unit}, and {added} more"
+        f"the queue {name[:64]!r} in namespace {namespace!r} holds {used} {noun}, and {added} more"
         f" would exceed its limit max_{unit}={limit}: {remedy}, or raise the limit with"
         " `flo queue limit`"
     )

@@ -70,4 +70,4 @@ class _KeyChecker:
                 rest = start[PIECE_BYTES:] if start.startswith(piece) else b""
                 yield from self.below(unseal(table, key, row), path + piece, rest)
         if head and not start and self.long_rows == before:
-            raise corrupt(table, path, "the rest of the key is missing")
+            raise corrupt(table, path, "the continuation rows of a long key are missing")

@@ -224,7 +224,7 @@ class Context(BaseContext):
         full = b"\x00" + STREAM_KIND + key
         stream = self.streams.get(self.txn, full)
         if stream is None:
-            raise corrupt(Table.KV, key, "the stream of a key is missing")
+            raise corrupt(Table.KV, key, "the stream that this Redis key refers to is missing")
         drop_stream(self, full, stream, keeps_settings=False)
 
     def flush_streams(self) -> None:

@@ -37,15 +37,15 @@ class NamespacedRequest(Protocol):
 
 
 def _no_request(_body: object) -> bytes:
-    raise AssertionError("no request of the wire asks for this by a name")
+    raise AssertionError("this operation has no client request that is routed by name")
 
 
 def _no_arguments(_body: object) -> Arguments:
-    raise AssertionError("no request of the wire asks for this by a name")
+    raise AssertionError("this operation has no client request that is routed by name")
 
 
 def _no_answer(_result: Result) -> wire.Result:
-    raise AssertionError("no request of the wire asks for this by a name")
+    raise AssertionError("this operation has no client request that is routed by name")
 
 
 class Operation(NamedTuple):

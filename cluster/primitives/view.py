@@ -81,7 +81,7 @@ class View:
 
     @property
     def recent(self) -> RecentChanges:
-        assert self._recent is not None, "this view knows no changes"
+        assert self._recent is not None, "this read view does not track recent changes"
         return self._recent
 
     @property

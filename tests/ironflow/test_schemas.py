@@ -88,7 +88,7 @@ def test_an_upcast_is_tried(rpc):
         (2, 3, "no schema registered for version 3"),
     ]
     for first, last in ((0, 1), (2, 2), (1, 2**31 - 1)):
-        with refused("invalid_argument", "_version of"):
+        with refused("invalid_argument", "invalid to_version" if first else "from_version"):
             tried(first, last)
 
 

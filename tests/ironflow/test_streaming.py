@@ -242,7 +242,7 @@ async def test_a_wrong_message_or_silence_ends_the_stream(connect, monkeypatch):
     for name, kind, fields, says in (
         ("", "heartbeat", {}, "must be register"),
         ("", "register", {"functionIds": ["f"]}, "the worker's id"),
-        ("", "register", {"workerId": "w"}, "0 function_ids"),
+        ("", "register", {"workerId": "w"}, "function_ids has 0 entries"),
         ("w", "register", {}, "has registered already"),
         ("w", "jobAck", {"jobId": "x"}, "is not a valid job id"),
     ):

@@ -56,7 +56,7 @@ _IdsBody: TypeAlias = wire.GroupAck | wire.GroupNack | wire.GroupTouch
 def _refuse_ids_early(body: _IdsBody) -> Refusal | None:
     ids = body.ids
     if len(ids) > IDS_MAX:
-        return out_of_range(f"{len(ids)} ids at once: at most {IDS_MAX}")
+        return out_of_range(f"too many record ids in one request: {len(ids)}, at most {IDS_MAX}")
     return refuse_early(body)
 
 

@@ -356,4 +356,4 @@ def has_timer(entry: Entry) -> bool:
 def delete_row(txn: WriteTransaction, table: Table, key: bytes) -> None:
     """Deletes a row that must exist. Raises `CorruptState`."""
     if not txn.delete(table, key):
-        raise corrupt(table, key, "a row that should be there is missing")
+        raise corrupt(table, key, "an expected row is missing")

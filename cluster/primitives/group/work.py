@@ -184,7 +184,11 @@ class GroupUpdate:
             return
         held = self.slot(number)
         if held.consumer not in (b"", consumer):
-            raise corrupt(Table.GROUP_MEMBERS, self.prefix, f"slot {number} is another's")
+            raise corrupt(
+                Table.GROUP_MEMBERS,
+                self.prefix,
+                f"consumer group slot {number} belongs to another consumer",
+            )
         self._set_slot(number, Slot(held.entries + 1, held.due, consumer, held.paused))
 
     def free_slot(self, number: int) -> None:
@@ -193,13 +197,15 @@ class GroupUpdate:
             return
         held = self.slot(number)
         if not held.entries:
-            raise corrupt(Table.GROUP_MEMBERS, self.prefix, f"slot {number} is held by nobody")
+            raise corrupt(
+                Table.GROUP_MEMBERS, self.prefix, f"consumer group slot {number} has no owner"
+            )
         consumer = held.consumer if held.entries > 1 else b""
         self._set_slot(number, Slot(held.entries - 1, held.due, consumer, held.paused))
 
     def _set_slot(self, number: int, held: Slot) -> None:
         """Changes a slot, and who may take its due rows."""
-        assert self._slots is not None, "the slot was read"
+        assert self._slots is not None, "a consumer group slot must be read before it is changed"
         stored, before = self._slots[number]
         if before.due:
             self._count_due(before.due_for, -before.due)
@@ -610,7 +616,7 @@ def entry_due(context: Context, what: bytes) -> None:
         return  # The group was deleted; the entry will follow.
     entry = rows.find_entry(context.txn, what)
     if entry is None:
-        raise corrupt(Table.GROUP_PENDING, what, "a timer without its entry")
+        raise corrupt(Table.GROUP_PENDING, what, "a timer refers to a missing pending entry")
     of = rows.id_of_key(what)
     entry.due_ms = NEVER_MS  # This timer has run.
     if work.is_gone(of):

@@ -195,7 +195,7 @@ def kv_scan(
     one, unless more than `EXPIRED_ROWS_MAX` expired keys come first. With `keys_only` the records
     have empty values. Raises `CorruptState`.
     """
-    assert limit > 0, f"a page of {limit} keys"
+    assert limit > 0, f"invalid scan page size: {limit} keys"
     skip = len(namespace) + 1
     head = namespace + b"\x00"
     entries: list[tuple[bytes, Record]] = []

@@ -85,7 +85,11 @@ class ExpiryIndex:
         for key, full in self._collect_due(txn, context.stamp_ms, most):
             record = keyspace.get(txn, full)
             if record is None or record.expires_at_ms != _time_of(key):
-                raise corrupt(Table.EXPIRY, key, f"key {full!r} does not expire at that time")
+                raise corrupt(
+                    Table.EXPIRY,
+                    key,
+                    f"the expiry index does not match the expiry time of key {full!r}",
+                )
             account(context, full, record, None)
             keyspace.delete(txn, full)
             txn.delete(Table.EXPIRY, key)

@@ -101,7 +101,7 @@ def excess_at(txn: ReadTransaction, key: bytes) -> int:
 
 def missing(key: bytes) -> CorruptState:
     """The error for an earlier version that is not there."""
-    return corrupt(_HISTORY, key, "an earlier version is missing")
+    return corrupt(_HISTORY, key, "an earlier version of the key is missing")
 
 
 def read_head(txn: ReadTransaction, digest: bytes) -> DeletedKeyHeader | None:
@@ -130,7 +130,7 @@ def empty_head(txn: WriteTransaction, digest: bytes) -> None:
     """Deletes the value of a dead key; its head stays. The caller deletes the earlier versions."""
     head = read_head(txn, digest)
     if head is None:
-        raise corrupt(_HISTORY, digest, "the head of a dead key is missing")
+        raise corrupt(_HISTORY, digest, "the history header of a deleted key is missing")
     put_head(txn, digest, head._replace(kept=NOTHING, has_value=False))
 
 

@@ -70,12 +70,12 @@ def parse_path(path: bytes, *, quotes: bool = True) -> Steps:
         match = _STEP.match(text, at)
         step = None if match is None else _step_of(match, quotes=quotes)
         if match is None or step is None:
-            unknown = f"the path is not understood from character {at + 1} on: it is $, then"
             raise JsonError(
                 Reason.MALFORMED,
-                f"{unknown} .field and [index] in any number, as in $.items[0].name",
-                f"{unknown} .field, ['field'] and [index] in any number, as in"
-                " $.items[0]['first.name']",
+                f"the path is not understood from character {at + 1} on: it is $, then .field and"
+                " [index] in any number, as in $.items[0].name",
+                f"invalid JSON path at character {at + 1}: expected $ followed by any number of"
+                " .field, ['field'] and [index], for example $.items[0]['first.name']",
             )
         steps.append(step)
         at = match.end()
@@ -123,9 +123,10 @@ def read_document(data: bytes) -> str:
         text = decode(data)
         Walk(text, ()).run()
     except NoJsonError as error:
-        no_json = "the document is no JSON"
         raise JsonError(
-            Reason.MALFORMED, f"{no_json}: {error}", f"{no_json}: {error.told}"
+            Reason.MALFORMED,
+            f"the document is no JSON: {error}",
+            f"the document is not valid JSON: {error.told}",
         ) from error
     return text
 
@@ -219,8 +220,9 @@ def _look(data: bytes, steps: Steps) -> tuple[str, Members | None]:
         walk = Walk(text, steps)
         walk.run()
     except NoJsonError as error:
-        no_json = "the value of the key is no JSON document"
         raise JsonError(
-            Reason.WRONG_TYPE, f"{no_json}: {error}", f"{no_json}: {error.told}"
+            Reason.WRONG_TYPE,
+            f"the value of the key is no JSON document: {error}",
+            f"the value of the key is not valid JSON: {error.told}",
         ) from error
     return text, walk.members

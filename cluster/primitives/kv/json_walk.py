@@ -312,16 +312,22 @@ class Walk:
 
     def _no_json(self, at: int, cause: Exception | None = None) -> NoJsonError:
         """The mistake in what begins at `at`; `cause` is the scanner's error, which knows more."""
-        place, what = self._space(at), "this does not belong here"
+        place, what = self._space(at), "unexpected character"
         if isinstance(cause, json.JSONDecodeError):
             place, what = cause.pos, cause.msg.removesuffix(" at").removesuffix(" starting")
         elif isinstance(cause, StopIteration):
-            place, what = cast(int, cause.value), "this is no value: text has double quotes"
+            place, what = (
+                cast(int, cause.value),
+                "expected a JSON value; strings need double quotes",
+            )
         elif cause is not None:
             constant = _CONSTANT.search(_STRING.sub(_blank, self._text[at:]))
-            place, what = at + (constant.start() if constant else 0), "JSON has no such number"
+            place, what = (
+                at + (constant.start() if constant else 0),
+                "NaN and Infinity are not valid JSON numbers",
+            )
         if place >= len(self._text):
-            what = "the text ends too early"
+            what = "unexpected end of input"
         line = self._text.count("\n", 0, place) + 1
         column = place - self._text.rfind("\n", 0, place)
         return NoJsonError(

@@ -177,7 +177,9 @@ def read_record(txn: ReadTransaction, full: bytes, row: bytes) -> Record:
 
 def _decode(full: bytes, row: bytes) -> Record:
     if len(row) < HEADER_BYTES:
-        raise corrupt(_table_of(full), full, f"a record of {len(row)} bytes")
+        raise corrupt(
+            _table_of(full), full, f"a key's record is truncated: it has only {len(row)} bytes"
+        )
     header: tuple[int, int, int, int, int] = unpack_record(row)
     crc, version, expires_at_ms, created_ms, writes = header
     if crc != crc32(row[4:], crc32(full)):

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.primitives.kv.bounds import NAMED_MAX, HistoryLimits
 from cluster.primitives.queue.rows import QUEUE_KIND
+from cluster.primitives.stored_texts import TOO_MANY_NAMESPACES
 from cluster.primitives.stream.rows import STREAM_KIND
 from cluster.state.store import Table
 from flo.wire.status import Reason
@@ -25,10 +26,6 @@ NAMESPACE_SET = 0xF031
 SetCommand: TypeAlias = tuple[int, int, int, int, bytes, int]
 """namespace, bytes of earlier versions that each of its keys may keep"""
 
-_NO_ROOM: Result = (
-    int(Reason.OUT_OF_RANGE),
-    f"{NAMED_MAX} namespaces have settings of their own already: no more can".encode(),
-)
 _HEADS = (b"", b"\x00" + QUEUE_KIND, b"\x00" + STREAM_KIND)
 """What precedes the namespace in full keys of keys, queues and streams."""
 
@@ -36,7 +33,9 @@ _HEADS = (b"", b"\x00" + QUEUE_KIND, b"\x00" + STREAM_KIND)
 def set_history(context: Context, command: SetCommand) -> Result:
     """Bounds the history of a namespace. Keys adapt to it with their next write."""
     namespace, nbytes = command[4:]
-    return (0,) if context.bounds.set(context.txn, namespace, nbytes) else _NO_ROOM
+    if context.bounds.set(context.txn, namespace, nbytes):
+        return (0,)
+    return int(Reason.OUT_OF_RANGE), TOO_MANY_NAMESPACES.at(context.level, most=NAMED_MAX)
 
 
 def list_namespaces(view: View, args: Sequence[object]) -> ReadResult:

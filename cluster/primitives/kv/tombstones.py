@@ -121,7 +121,7 @@ class Tombstones:
         key = _GRAVE_KEY.pack(number)
         row = txn.get(_GRAVES, key)
         if row is None:
-            raise corrupt(_GRAVES, key, "the grave of a dead key is missing")
+            raise corrupt(_GRAVES, key, "the tombstone of a deleted key is missing")
         txn.delete(_GRAVES, key)
         self.nbytes -= _decode_grave(key, row).nbytes
         self.count -= 1
@@ -134,7 +134,11 @@ class Tombstones:
                 rows = txn.scan(_GRAVES, b"")
                 self._full = deque(key for key, row in rows if _decode_grave(key, row).nbytes)
             if not self._full:
-                raise corrupt(Table.META, _BYTES_ROW, "no dead key has these bytes")
+                raise corrupt(
+                    Table.META,
+                    _BYTES_ROW,
+                    "the tombstone byte count includes bytes that belong to no deleted key",
+                )
             key = self._full.popleft()
             row = txn.get(_GRAVES, key)
             if row is None:
@@ -168,7 +172,9 @@ class Tombstones:
             room -= 2 + grave.earlier
         for key, grave in due:
             if not txn.delete(_HISTORY, grave.digest):
-                raise corrupt(_HISTORY, grave.digest, "the head of a dead key is missing")
+                raise corrupt(
+                    _HISTORY, grave.digest, "the history header of a deleted key is missing"
+                )
             forget(txn, grave.digest, grave.writes, grave.earlier)
             txn.delete(_GRAVES, key)
             self.nbytes -= grave.nbytes

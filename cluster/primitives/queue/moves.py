@@ -190,7 +190,7 @@ def message_due(context: Context, what: bytes) -> None:
     queue = context.queues.get(context.txn, full)
     pending = rows.get_pending(context.txn, live_id, sequence)
     if queue is None or pending is None:
-        raise corrupt(Table.QUEUE_STATE, what, "a timer without its message or queue")
+        raise corrupt(Table.QUEUE_STATE, what, "a timer refers to a missing message or queue")
     rows.delete_pending(context.txn, live_id, sequence)
     if pending.state == DELAYED:
         queue.delayed -= 1

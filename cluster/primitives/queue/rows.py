@@ -192,7 +192,7 @@ def get_body(txn: ReadTransaction, queue_id: int, sequence: int) -> Body:
     body = find_body(txn, queue_id, sequence)
     if body is None:
         key = _pair(queue_id, sequence)
-        raise corrupt(Table.QUEUE_BODY, key, "a message without its body")
+        raise corrupt(Table.QUEUE_BODY, key, "the body of a queue message is missing")
     return body
 
 
@@ -382,4 +382,4 @@ def size_in(table: Table, key: bytes, row: bytes) -> int:
 def delete_row(txn: WriteTransaction, table: Table, key: bytes) -> None:
     """Deletes an existing row. Raises `CorruptState`."""
     if not txn.delete(table, key):
-        raise corrupt(table, key, "a row that should be there is missing")
+        raise corrupt(table, key, "an expected row is missing")

@@ -50,7 +50,7 @@ def end_with(db: Database, key: bytes, head: bytes, place: bytes) -> bytes:
     """Deletes a collection that has a single row, at `place`, and returns its value."""
     full = head[:ID_BYTES] + place
     row = db.txn.get(_ELEMENTS, full)
-    assert row is not None, "the collection has no row at this place"
+    assert row is not None, "the collection has no row at this position"
     element = unseal(_ELEMENTS, full, row)
     db.spend(1, len(element))
     db.writing().txn.delete(_ELEMENTS, full)

@@ -153,7 +153,7 @@ class Database:
 
     def writing(self) -> Context:
         """The context for a change."""
-        assert self.context is not None, "a read changes nothing"
+        assert self.context is not None, "a read-only command tried to write"
         self._has_written = True
         self.changes += 1
         if not self.changes & 63:

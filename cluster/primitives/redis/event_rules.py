@@ -91,8 +91,10 @@ _Rule: TypeAlias = "Callable[[_ExecutedCommand], None]"
 def run_observed(db: Database, row: Command, words: Words, events: Events) -> bytes:
     """Runs a command of a log entry, and adds its events."""
     function, context = row.run, db.context
-    assert function is not None, "only the node serves this command"
-    assert context is not None, "a read has no events"
+    assert function is not None, (
+        "this Redis command is handled by the node, and cannot run in a partition"
+    )
+    assert context is not None, "a read-only command cannot emit keyspace notifications"
     if db.namespace not in events.served:
         return function(db, words)
     if events.flags & EXPIRED and context.expiry.earliest_ms <= context.stamp_ms:

@@ -62,7 +62,7 @@ EVENT_INTERNALS: Final = [
         3,
         "write",
         _set,
-        "Serves CONFIG SET.",
+        "Internal: stores the notify-keyspace-events setting.",
         keys=NO_KEYS,
         level=LARGE_REDIS,
     ),

@@ -106,7 +106,9 @@ def _run(db: Database, row: Command | None, words: Words) -> bytes:
 def run_row(db: Database, row: Command, words: Words) -> bytes:
     """Runs a command without a mistake in its words. Raises `CommandError`."""
     function, scripting, context = row.run, db.scripting, db.context
-    assert function is not None, "only the node serves this command"
+    assert function is not None, (
+        "this Redis command is handled by the node, and cannot run in a partition"
+    )
     if row.is_write:
         if context is None:
             raise CommandError("ERR a read cannot carry a command that writes")

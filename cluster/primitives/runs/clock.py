@@ -25,6 +25,7 @@ from cluster.primitives.runs.record import (
 from cluster.primitives.runs.refusals import shown
 from cluster.primitives.runs.starting import forget_if_unused
 from cluster.primitives.runs.steps import ELAPSED, end_first_wait, wake
+from cluster.primitives.stored_texts import LEASE_LOST
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import NAME_MARK, marked
@@ -41,7 +42,7 @@ _RUN_OVER: Final = b"the run did not end within the longest time that its functi
 def run_due(context: Context, key: bytes) -> None:
     run = read_run(context.txn, key)
     if run is None:
-        raise corrupt(Table.RUNS, key, "the run of a timer is missing")
+        raise corrupt(Table.RUNS, key, "a timer refers to a missing run")
     run.at_ms = 0
     now_ms, before = context.stamp_ms, (run.state, run.order)
     if run.has_ended:
@@ -100,8 +101,8 @@ def _take_back(context: Context, run: Run) -> None:
     if 0 < run.run_end_ms <= context.stamp_ms:
         finish(context, run, TIMED_OUT, _RUN_OVER)
         return
-    silent = b"worker %b did not renew its lease of %d ms: it has died, hangs or is cut off"
-    error = TASK_OVER if run.late == LATE_WORK else silent % (shown(run.holder), run.lease_ms)
+    lost = LEASE_LOST.at(context.level, worker=shown(run.holder).decode(), ms=run.lease_ms)
+    error = TASK_OVER if run.late == LATE_WORK else lost
     left = count_failure(context, run, b"lost", error)
     if _has_lost_too_many(context, run):
         left = 0

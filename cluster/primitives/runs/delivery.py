@@ -98,11 +98,16 @@ def refuse_posts(requests: tuple[Any, ...]) -> Refusal | None:
     for request in requests:
         op = OP_OF_REQUEST[type(request)]
         if op.code not in _OF_CLIENTS:
-            return malformed(f"{op.name} cannot be posted")
+            return malformed(
+                f"{op.name} cannot be posted as a deferred write of a run or transaction"
+            )
         for name in _CONDITIONS:
             condition = getattr(request, name, None)
             if condition is not None and condition is not False:
-                return malformed(f"a posted {op.name} cannot have {name}: nobody hears its answer")
+                return malformed(
+                    f"a posted {op.name} cannot have {name}: it is applied later, and returns no "
+                    "result"
+                )
         early = _WRITES[op.code].early if op.code in _WRITES else None
         refusal = None if early is None else early(request)
         if refusal is not None:
@@ -110,9 +115,14 @@ def refuse_posts(requests: tuple[Any, ...]) -> Refusal | None:
         records += len(getattr(request, "records", ()))
     orders_made = sum([isinstance(request, RunOrder | FunctionRule) for request in requests])
     if orders_made > _ORDERS_MAX:
-        return out_of_range(f"posts with {orders_made} orders: at most {_ORDERS_MAX}")
+        return out_of_range(
+            f"too many run control commands among the deferred writes: {orders_made}, at most "
+            f"{_ORDERS_MAX}"
+        )
     if records > _RECORDS_MAX:
-        return out_of_range(f"posts with {records} records: at most {_RECORDS_MAX}")
+        return out_of_range(
+            f"too many stream records among the deferred writes: {records}, at most {_RECORDS_MAX}"
+        )
     return None
 
 
@@ -188,7 +198,7 @@ def commit_system(context: Context, command: Fields) -> Result:
     # Work for this partition goes on while another one has no majority.
     here = context.posts.partition
     if context.posts.is_full and any(context.posts.target_of(each) != here for each in posts):
-        return refusals.POSTS_FULL
+        return refusals.posts_full(context.level)
     refusal = system.check(context, namespace, expected)
     if refusal is not None:
         return refusal

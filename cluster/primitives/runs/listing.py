@@ -95,7 +95,7 @@ def _add_newest(page: _Page, function: Function, states: int, first: int) -> int
             break
         run = read_run(page.txn, unseal(Table.LISTED, key, row))
         if run is None:
-            raise corrupt(Table.LISTED, key, "a listed run is missing")
+            raise corrupt(Table.LISTED, key, "the run index refers to a missing run")
         if page.is_full(looked_at):
             return int.from_bytes(run.number, "big")
         if states >> run.state & 1:

@@ -10,6 +10,7 @@ from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import note, save
 from cluster.primitives.runs.record import CANCELLED, FAILED, Run, find_run
+from cluster.primitives.stored_texts import NO_CALLER
 from flo.wire.run_terms import StepStatus
 
 if TYPE_CHECKING:
@@ -132,7 +133,7 @@ def leave(context: Context, command: Fields) -> None:
     run.callers -= 1
     is_left = run.only_called and not run.callers and not run.has_ended
     if is_left and stopping.stop_of(context, run) is None:
-        stopping.stop(context, run, CANCELLED, b"no caller waits for it any more")
+        stopping.stop(context, run, CANCELLED, NO_CALLER.at(context.level))
     else:
         save(context, run, is_news=False)
 

@@ -94,12 +94,16 @@ def withdraw(context: Context, function: Function, run: Run) -> None:
     if run.state == READY and not run.paused:
         line = engine_line(suspect=run.suspect) if run.by_engine else function.line_of(run)
         if not context.txn.delete(_LINES, line_key(line, run)):
-            raise corrupt(Table.RUNS, run.id, "a ready run is not in its line")
+            raise corrupt(
+                Table.RUNS, run.id, "a ready run is missing from its function's ready queue"
+            )
         if not run.by_engine:
             _shorten(function, line)
     elif run.blocked:
         if not context.txn.delete(_LINES, function.blocked_key(run.position)):
-            raise corrupt(Table.RUNS, run.id, "a blocked run is not in its line")
+            raise corrupt(
+                Table.RUNS, run.id, "a blocked run is missing from the index of blocked runs"
+            )
         _shorten(function, function.blocked_line())
 
 

@@ -107,7 +107,7 @@ class _Translation:
         try:
             return cast("WireResult", self._answer.read(result[1:], "the result"))
         except ProtocolError as error:
-            raise ValueError("the result of another operation") from error
+            raise ValueError("the stored result belongs to another operation") from error
 
 
 def _plain(field: object) -> object:
@@ -172,13 +172,15 @@ def _end_topics(args: Sequence[Any]) -> Topics:
 
 def _refuse_report(body: wire.RunReport) -> Refusal | None:
     if not body.task and (body.steps or body.posts or body.abandoned):
-        return malformed("a report with steps or posts needs the number of its task")
+        return malformed("a run report with steps or deferred writes needs its task number")
     for step in body.steps:
         if step.kind == CALL and step.status == OPEN and not step.child:
-            return malformed("a call needs the id of its child")
+            return malformed("a step that calls a child run needs the child's run id")
     for note in body.notes:
         if note.kind == EDITED:
-            return malformed("only an edit makes a note of the kind 'edited': choose another kind")
+            return malformed(
+                "the history note kind 'edited' is reserved for step edits: choose another kind"
+            )
     return delivery.refuse_posts(body.posts) if body.posts else None
 
 

@@ -34,6 +34,7 @@ from cluster.primitives.runs.record import (
     Run,
     find_run,
 )
+from cluster.primitives.stored_texts import NOTIFYING_CALLERS
 from flo.wire.messages.run_edits import (
     EDITED,
     HEAD_BYTES_MAX,
@@ -94,16 +95,16 @@ def _unblock(context: Context, run: Run, worker: bytes) -> Result:
     return 0, True, run.state
 
 
-def _refuse_unsettled(run: Run) -> Result | None:
+def _refuse_unsettled(context: Context, run: Run) -> Result | None:
     if not run.has_ended:
         return refusals.not_now(run, b"cancel it first, or wait for its end")
     if run.callers:
-        return refusals.not_now(run, b"its callers are being told, try again in a moment")
+        return refusals.not_now(run, NOTIFYING_CALLERS.at(context.level))
     return None
 
 
 def _delete(context: Context, run: Run) -> Result:
-    refusal = _refuse_unsettled(run)
+    refusal = _refuse_unsettled(context, run)
     if refusal is not None:
         return refusal
     clock.remove(context, run)
@@ -111,7 +112,7 @@ def _delete(context: Context, run: Run) -> Result:
 
 
 def _retry(context: Context, run: Run, first: int | None) -> Result:
-    refusal = _refuse_unsettled(run)
+    refusal = _refuse_unsettled(context, run)
     if refusal is not None:
         return refusal
     if run.state == COMPLETED and first is None:

@@ -1,12 +1,13 @@
 """The words with which commands about runs are refused, and runs are ended.
 
-They are stored in results and rows, so other words need a new level.
+They are stored in results and rows, so other words need a new level: see `stored_texts`.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.stored_texts import OUTBOX_FULL
 from flo.wire import run_terms as terms
 from flo.wire.messages.run_edits import HEAD_BYTES_MAX
 from flo.wire.messages.run_ids import format_id
@@ -17,11 +18,6 @@ if TYPE_CHECKING:
     from cluster.primitives.runs.record import Run
     from cluster.state.commands import Result
 
-POSTS_FULL: Final[Result] = (
-    int(Reason.SHARD_BUSY),
-    b"too many posts of this partition wait for another one: see `flo cluster status`, and try"
-    b" again later",
-)
 TOO_MANY_DEMANDS: Final[Result] = (
     int(Reason.OUT_OF_RANGE),
     b"the unfinished runs of the function ask for %d different sets of labels already: use labels"
@@ -44,6 +40,10 @@ NO_HEAD: Final[Result] = (
     int(Reason.OUT_OF_RANGE),
     b"the data of an edit must begin with a line of at most %d bytes" % HEAD_BYTES_MAX,
 )
+
+
+def posts_full(level: int) -> Result:
+    return int(Reason.SHARD_BUSY), OUTBOX_FULL.at(level)
 
 
 def disabled(name: bytes) -> Result:

@@ -11,6 +11,7 @@ from cluster.primitives.runs.functions import NO_RULES, Function, function_key, 
 from cluster.primitives.runs.moves import enlist, move, note, save
 from cluster.primitives.runs.reads import describe_function
 from cluster.primitives.runs.record import BEFORE, CANCELLED, DELAYED, Run, place_run, read_run
+from cluster.primitives.stored_texts import DEBOUNCED
 from cluster.state.checksum import seal
 from cluster.state.store import Table
 from flo.wire.messages.export_runs import TIME_MS_MAX
@@ -74,7 +75,9 @@ def forget_if_unused(context: Context, full: bytes, function: Function) -> None:
 
 def start(context: Context, command: Fields) -> Result:
     """Starts a run for a client."""
-    return refusals.POSTS_FULL if context.posts.is_full else _start(context, command, command[12:])
+    if context.posts.is_full:
+        return refusals.posts_full(context.level)
+    return _start(context, command, command[12:])
 
 
 def start_posted(context: Context, command: Fields) -> Result:
@@ -164,7 +167,7 @@ def _join_lane(context: Context, function: Function, run: Run, data: bytes) -> N
         first_ms = lane.first_ms or now_ms
         older = read_run(context.txn, lane.pending) if lane.pending else None
         if older is not None:
-            reason = f"the later run {format_id(run.id)} has taken its place".encode()
+            reason = DEBOUNCED.at(context.level, run=format_id(run.id))
             note(context, older, b"cancelled", reason)
             abort(context, older, CANCELLED, reason)
             lane = flow_control.read_lane(context.txn, run.lane)

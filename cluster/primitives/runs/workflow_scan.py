@@ -101,7 +101,7 @@ class _Merge:
         self._push(key + b"\x00")
         run = read_run(self._txn, unseal(Table.LISTED, key, row))
         if run is None:
-            raise corrupt(Table.LISTED, key, "a listed run is missing")
+            raise corrupt(Table.LISTED, key, "the run index refers to a missing run")
         return run
 
 

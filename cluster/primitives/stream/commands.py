@@ -12,6 +12,7 @@ from cluster.levels import HISTORY
 from cluster.primitives.group.retained_settings import keep_settings
 from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.objects import forget_id, name_id, object_key
+from cluster.primitives.stored_texts import NO_STREAM_PARTITION
 from cluster.primitives.stream.gaps import count_from, gaps_prefix
 from cluster.primitives.stream.keys import live_stream, remove_key, renew_key
 from cluster.primitives.stream.rows import (
@@ -76,8 +77,8 @@ def append(context: Context, command: AppendCommand) -> Result:
     stream = live_stream(context, full)
     partitions = 1 if stream is None else stream.partition_count
     if partition is not None and partition >= partitions:
-        text = f"partition {partition} of a stream with {partitions}: they count from 0"
-        return int(Reason.OUT_OF_RANGE), text.encode()
+        text = NO_STREAM_PARTITION.at(context.level, partition=partition, count=partitions)
+        return int(Reason.OUT_OF_RANGE), text
     if not items:
         return int(Reason.OUT_OF_RANGE), b"an append without records"
     if stream is None:

@@ -68,7 +68,7 @@ def _refuse_append_early(body: wire.StreamAppend) -> Refusal | None:
         if item.headers:
             most = max(most, len(item.headers))
     if most > HEADERS_MAX:
-        return out_of_range(f"a record with {most} headers: at most {HEADERS_MAX}")
+        return out_of_range(f"a record has {most} headers: at most {HEADERS_MAX}")
     return reserved(body.stream)
 
 

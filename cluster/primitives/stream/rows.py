@@ -339,7 +339,7 @@ def get_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row:
     row = find_record(txn, stream_id, of)
     if row is None:
         key = _record_key(stream_id, of[0], of[1])
-        raise corrupt(Table.STREAM_RECORDS, key, "a live record is missing")
+        raise corrupt(Table.STREAM_RECORDS, key, "a retained stream record is missing")
     return row
 
 
@@ -348,7 +348,7 @@ def get_head(txn: ReadTransaction, stream_id: int, of: Id) -> RecordHeader:
     key = _record_key(stream_id, of[0], of[1])
     row = txn.get(Table.STREAM_RECORDS, key)
     if row is None:
-        raise corrupt(Table.STREAM_RECORDS, key, "a live record is missing")
+        raise corrupt(Table.STREAM_RECORDS, key, "a retained stream record is missing")
     return RecordHeader(key, row)
 
 

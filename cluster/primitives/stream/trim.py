@@ -148,7 +148,7 @@ def age_due(context: Context, what: bytes) -> None:
     full = name_of_id(context.txn, int.from_bytes(what, "big"))
     stream = None if full is None else context.streams.get(context.txn, full)
     if full is None or stream is None:
-        raise corrupt(Table.TIMERS, what, "a timer without its stream")
+        raise corrupt(Table.TIMERS, what, "a retention timer refers to a missing stream")
     stream.age_timer_ms = 0
     bounds = Bounds(since_ms=too_old_ms(context, stream.max_age_ms) + 1)
     kept = find_first_kept(context.txn, stream, bounds)

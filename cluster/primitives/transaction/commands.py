@@ -16,7 +16,7 @@ from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
 from cluster.primitives.queue.limits import refuse_enqueues
 from cluster.primitives.runs.delivery import carry_out
-from cluster.primitives.runs.refusals import POSTS_FULL
+from cluster.primitives.runs.refusals import posts_full
 from cluster.primitives.transaction.outcomes import Outcome, read_outcome
 from cluster.state.overlay import Overlay
 from flo.wire.routing import partition_of
@@ -56,7 +56,7 @@ def commit(context: Context, command: CommitCommand) -> Result:
             if partition_of(namespace, key, context.posts.partition_count) != here:
                 return _ELSEWHERE
     if posts and context.posts.is_full:
-        return POSTS_FULL
+        return posts_full(context.level)
     for namespace, key, version in expected:
         record = kv_get(context.txn, context.stamp_ms, namespace, key)
         found = 0 if record is None else record.version

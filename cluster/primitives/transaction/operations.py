@@ -30,11 +30,13 @@ def _slot(body: Commit) -> int:
 def _refuse_early(body: Commit) -> Refusal | None:
     for key, _ in body.expected:
         if len(body.namespace) + len(key) > KEY_WITH_NAMESPACE_BYTES_MAX or 0 in key:
-            return malformed("an expected key is too long, or contains a NUL byte")
+            return malformed(
+                "a key in the commit's preconditions is too long, or contains a NUL byte"
+            )
     for change in cast("tuple[Any, ...]", body.changes):
         op = OP_OF_REQUEST[type(change)]
         if op.code not in WRITES or change.txn is not None:
-            return malformed(f"this {op.name} cannot be among the changes of a commit")
+            return malformed(f"this {op.name} request is not allowed in an atomic commit")
         early = WRITES[op.code].early
         refusal = None if early is None else early(change)
         if refusal is not None:

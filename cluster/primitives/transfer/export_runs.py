@@ -146,7 +146,7 @@ def _scan_runs(txn: ReadTransaction, function: Function, first: int) -> Iterator
         for key, row in reversed(found):
             run = read_run(txn, unseal(Table.LISTED, key, row))
             if run is None:
-                raise corrupt(Table.LISTED, key, "a listed run is missing")
+                raise corrupt(Table.LISTED, key, "the run index refers to a missing run")
             yield run
         first, width = last + 1, width * (2 if found else 8)
 

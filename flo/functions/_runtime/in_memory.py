@@ -71,7 +71,9 @@ class InMemoryRun:
         """Begins the rollback of a run that its caller has left."""
         for number in list(self.open):
             self.end_step(number, StepStatus.CUT)
-        stop = Stop(RunState.CANCELLED, True, b"no caller waits for it any more")
+        stop = Stop(
+            RunState.CANCELLED, True, b"no parent run is waiting for this child run any more"
+        )
         first = wire.Step(
             ROLLBACK, b"rollback", StepKind.VALUE, 0, b"", b"", b"", 0, now_ms, now_ms
         )

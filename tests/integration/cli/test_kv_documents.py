@@ -108,6 +108,6 @@ def test_json_from_stdin_and_from_a_file(live: Live, tmp_path: Path) -> None:
 @pytest.mark.parametrize("part", ["{", "nonsense"])
 def test_what_is_no_json_is_refused(live: Live, part: str) -> None:
     refused = live.error("kv", "jset", "user", "$", f"[1,\n {part}]", exit_code=3)
-    assert "the document is no JSON: line 2, column " in str(refused["message"])
+    assert "the document is not valid JSON: line 2, column " in str(refused["message"])
     live.text("kv", "set", "plain", "text")
     live.error("kv", "jget", "plain", exit_code=3)

@@ -81,7 +81,7 @@ async def test_a_run_that_crashes_the_engine_costs_another_one_lease(doomed):
     await doomed.end_leases(guilty)
     ended = await doomed.runs.ended(guilty)
     assert (ended.summary.state, ended.summary.attempt) == (RunState.TIMED_OUT, 2)
-    assert b"'engine-1' did not renew its lease" in ended.error
+    assert b"'engine-1' lost its lease" in ended.error
 
 
 async def test_a_run_that_takes_all_memory_or_blocks_the_engine_ends(doomed, tmp_path):

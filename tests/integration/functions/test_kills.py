@@ -71,7 +71,7 @@ async def test_a_job_that_kills_its_workers_ends_no_other(node, client, tmp_path
     ends = await outlive_workers(node, runs, "poison", tmp_path)
     failure = ends.pop(3)
     assert isinstance(failure, RunFailedError)
-    assert "did not renew its lease" in failure.error
+    assert "lost its lease" in failure.error
     assert ends == [None] * 7
     assert [(await run.status()).attempt for run in runs] == [3] * 8
 

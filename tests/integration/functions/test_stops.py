@@ -283,7 +283,7 @@ async def test_the_next_round_calls_a_child_with_the_same_key(client, app, is_sh
     if is_shared or has_ended:
         assert await run.result() == "done"
     else:
-        assert "no caller waits for it" in await error_of(run)
+        assert "no parent run is waiting" in await error_of(run)
 
 
 async def test_new_code_that_continues_before_a_stored_step_blocks_the_run(node, client, app):

@@ -175,19 +175,20 @@ class TestJson:
             (
                 KvJsonGet(NS, b"k", b"$.a[-1]"),
                 Reason.MALFORMED,
-                "the path is not understood from character 4 on: it is $, then .field, ['field']"
-                " and [index] in any number, as in $.items[0]['first.name']",
+                "invalid JSON path at character 4: expected $ followed by any number of .field,"
+                " ['field'] and [index], for example $.items[0]['first.name']",
             ),
             (
                 KvJsonSet(NS, b"k", b"$", b'{"a":NaN}'),
                 Reason.MALFORMED,
-                "the document is no JSON: line 1, column 6: JSON has no such number",
+                "the document is not valid JSON: line 1, column 6: NaN and Infinity are not valid"
+                " JSON numbers",
             ),
             (
                 KvJsonGet(NS, b"text", b".a"),
                 Reason.WRONG_TYPE,
-                "the value of the key is no JSON document: line 1, column 1: this is no value:"
-                " text has double quotes",
+                "the value of the key is not valid JSON: line 1, column 1: expected a JSON value;"
+                " strings need double quotes",
             ),
             (
                 KvJsonSet(NS, b"k", b".a", b'"' + bytes(200).replace(b"\0", b"x") + b'"'),

@@ -95,7 +95,7 @@ def test_a_run_that_loses_its_leases_becomes_a_suspect_and_times_out(runs, trust
         runs.advance(30)
         runs.advance(30)
     assert runs.state(run) == RunState.TIMED_OUT
-    assert b"worker 'w' did not renew" in runs.get(run).error
+    assert b"worker 'w' lost its lease" in runs.get(run).error
 
 
 def test_a_suspect_can_be_blocked(runs):

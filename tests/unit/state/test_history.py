@@ -356,19 +356,19 @@ class TestDamage:
     def test_a_missing_version_is_noticed(self, bench: Bench) -> None:
         bench.run(put(b"a", b"1"), put(b"a", b"2"))
         self.broken(bench, Table.HISTORY)
-        with pytest.raises(CorruptState, match="earlier version is missing"):
+        with pytest.raises(CorruptState, match="earlier version of the key is missing"):
             bench.history(b"a")
 
     def test_a_missing_grave_is_noticed(self, bench: Bench) -> None:
         bench.run(put(b"a", b"1"), delete(b"a"))
         self.broken(bench, Table.GRAVES)
-        with pytest.raises(CorruptState, match="grave"):
+        with pytest.raises(CorruptState, match="tombstone"):
             bench.run(put(b"a", b"2"))
 
     def test_a_missing_head_is_noticed(self, bench: Bench) -> None:
         bench.run(put(b"a", b"1"), delete(b"a"))
         self.broken(bench, Table.HISTORY)
-        with pytest.raises(CorruptState, match="head of a dead key"):
+        with pytest.raises(CorruptState, match="history header of a deleted key"):
             bench.run(at_ms=DEAD_MS)
 
     def test_a_changed_value_is_noticed(self, bench: Bench) -> None:

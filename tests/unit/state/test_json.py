@@ -140,21 +140,24 @@ class TestLevels:
     ("document", "told"),
     [
         (b'{"a": 1,\n "b": [1, 2\n  "c"]}', "line 3, column 3: Expecting ',' delimiter"),
-        (b"Ada", "line 1, column 1: this is no value: text has double quotes"),
-        (b'{"a":\nnul}', "line 2, column 1: this is no value: text has double quotes"),
-        (b'{"a": 1}\n x', "line 2, column 2: this does not belong here"),
-        (b'[1,\n "NaN", -Infinity]', "line 2, column 9: JSON has no such number"),
+        (b"Ada", "line 1, column 1: expected a JSON value; strings need double quotes"),
+        (b'{"a":\nnul}', "line 2, column 1: expected a JSON value; strings need double quotes"),
+        (b'{"a": 1}\n x', "line 2, column 2: unexpected character"),
+        (
+            b'[1,\n "NaN", -Infinity]',
+            "line 2, column 9: NaN and Infinity are not valid JSON numbers",
+        ),
         (b'{"a": "x\ty"}', "line 1, column 9: Invalid control character"),
         (b'{"a": "x}', "line 1, column 7: Unterminated string"),
-        (b"", "line 1, column 1: the text ends too early"),
-        (b"[1, 2", "line 1, column 6: the text ends too early"),
+        (b"", "line 1, column 1: unexpected end of input"),
+        (b"[1, 2", "line 1, column 6: unexpected end of input"),
         ("{}".encode("utf-16"), "it is UTF-16: save it as UTF-8"),
     ],
 )
 def test_a_mistake_is_told_with_its_place(document: bytes, told: str) -> None:
     with pytest.raises(JsonError) as caught:
         json_path.read_document(document)
-    assert str(caught.value) == f"the document is no JSON: {told}"
+    assert str(caught.value) == f"the document is not valid JSON: {told}"
     assert caught.value.answer[1] == str(caught.value).encode()
 
 
@@ -240,7 +243,8 @@ class TestGet:
             results += [bench.one(json_set(b"a", path, b"1")), bench.one(json_delete(b"a", path))]
         for result in results:
             assert reason(result) is Reason.WRONG_TYPE
-            assert b"no JSON document" in result[1]  # type: ignore[operator]
+            words = b"not valid JSON" if result is results[0] else b"no JSON document"  # stored
+            assert words in result[1]  # type: ignore[operator]
         assert bench.value(b"a") == value
         assert reason(bench.one(json_set(b"a", b"$", value))) is Reason.MALFORMED
 

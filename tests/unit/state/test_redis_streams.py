@@ -213,7 +213,7 @@ def test_a_stream_of_flo_gets_a_key_only_in_a_numbered_database(bench):
     bench.run(native(kit.append(b"a")), kit.append(b"a"))
     assert (bench("XLEN s"), bench("EXISTS s")) == (1, 0)
     bench("XADD t * f v")
-    assert bench.is_refused("RENAME t s", "a client of Flo has made")
+    assert bench.is_refused("RENAME t s", "a stream created by a Flo client")
     bench("XADD s * f v")
     assert (bench("XLEN s"), bench("DEL s"), bench("XLEN s")) == (2, 1, 0)
     spread = {"flags": 0, "namespace": helpers.NAMESPACE}

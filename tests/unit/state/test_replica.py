@@ -101,7 +101,7 @@ class TestApply:
         for index in (1, 3):
             replica = Replica(MemoryStore(), new_machine())
             replica.apply(story()[:1], 1)
-            with pytest.raises(AssertionError, match=f"entry {index} after 1"):
+            with pytest.raises(AssertionError, match=f"entry {index} is out of order: .* is 1"):
                 replica.apply([noop_entry(index)], 9)
 
     def test_a_view_shows_state_and_stamp(self) -> None:

@@ -221,7 +221,7 @@ def test_child_workflows_have_versions_and_a_depth():
     run, depth = start(text % ""), 1
     while run.next == Next.WAIT:
         run, depth = start(text % "", labels=run.call.labels, parent=b"@workflow/w"), depth + 1
-    assert (depth, b"nested 64 deep" in run.output) == (65, True)
+    assert (depth, b"nested at most 64 deep" in run.output) == (65, True)
 
 
 def test_a_retried_run_goes_back_to_the_dropped_steps():

@@ -131,7 +131,7 @@ MISTAKES = [
 ]
 MORE = [
     ("version: 1.10", "version:", "needs a value for 'version'"),
-    ("version: 1.10", "version: 1.10\nname: other", "in line 2 already"),
+    ("version: 1.10", "version: 1.10\nname: other", "already defined in line 2"),
     ("timeout_ms: 3600000", "timeout_ms: 1, timeoutMs: 2", "means the same"),
     ("{id: $.input.id, face: 🙂}", "'{id: 1}'", "not valid JSON"),
     ("{id: $.input.id, face: 🙂}", "$.item", "only in the input of a step with for_each"),

@@ -65,7 +65,7 @@ def _geoadd(db: Database, words: Words) -> bytes:
     for at in range(first, len(words), 3):
         db.spend(1, 0)
         scored += (b"%d" % score_at(to_position(words[at], words[at + 1])), words[at + 2])
-    assert _ZADD is not None, "partitions run it"
+    assert _ZADD is not None, "GEOADD needs the ZADD handler"
     return _ZADD(db, tuple(scored))
 
 

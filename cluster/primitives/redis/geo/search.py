@@ -229,12 +229,16 @@ GEO_SEARCHES: Final[list[Command]] = [
         summary="Finds or stores the members around a position.",
         find_keys=_keys,
     ),
-    _read(f"GEORADIUS_RO {_AT_POSITION}", -6, summary="Finds them, in a read."),
+    _read(f"GEORADIUS_RO {_AT_POSITION}", -6, summary="Finds members within a radius; read-only."),
     _write(
         f"GEORADIUSBYMEMBER {_AT_MEMBER} {_STORE}",
         -5,
         summary="Finds or stores the members around a member.",
         find_keys=_keys,
     ),
-    _read(f"GEORADIUSBYMEMBER_RO {_AT_MEMBER}", -5, summary="Finds them, in a read."),
+    _read(
+        f"GEORADIUSBYMEMBER_RO {_AT_MEMBER}",
+        -5,
+        summary="Finds members within a radius; read-only.",
+    ),
 ]

@@ -152,5 +152,5 @@ _row: Final = partial(Command, level=LARGE_REDIS, keys=ALL_KEYS)
 HLL_COMMANDS: Final[list[Command]] = [
     Command("PFADD key [element ...]", -2, "write", _pfadd, "Adds elements.", level=LARGE_REDIS),
     _row("PFCOUNT key [key ...]", -2, "readonly", _pfcount, "Estimates the distinct elements."),
-    _row("PFMERGE target [key ...]", -2, "write", _pfmerge, "Adds the elements of other keys."),
+    _row("PFMERGE target [key ...]", -2, "write", _pfmerge, "Merges HyperLogLogs into the target."),
 ]

@@ -156,8 +156,17 @@ KEY_COMMANDS: Final = [
     Command("TOUCH key [key ...]", -2, "readonly", _exists, "Counts keys.", keys=ALL_KEYS),
     Command("TYPE key", 2, "readonly", _type, "Returns the type of a key."),
     Command("RENAME key newkey", 3, "write", _rename, "Renames a key.", keys=TWO_KEYS),
-    Command("RENAMENX key newkey", 3, "write", _renamenx, "Renames to a free name.", keys=TWO_KEYS),
+    Command(
+        "RENAMENX key newkey",
+        3,
+        "write",
+        _renamenx,
+        "Renames if the new key does not exist.",
+        keys=TWO_KEYS,
+    ),
     Command("COPY source target [REPLACE]", -3, "write", _copy, "Copies a key.", keys=TWO_KEYS),
-    Command("OBJECT|ENCODING key", 3, "readonly", _encoding, "Names an encoding.", keys=_SECOND),
+    Command(
+        "OBJECT|ENCODING key", 3, "readonly", _encoding, "Returns a value's encoding.", keys=_SECOND
+    ),
     Command("MEMORY|USAGE key", -3, "readonly", _usage, "Estimates bytes on disk.", keys=_SECOND),
 ]

@@ -177,7 +177,7 @@ _SCAN: Final = "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
 LISTING_COMMANDS: Final = [
     Command(_SCAN, -2, "readonly", _scan, "Lists keys, page by page.", keys=NO_KEYS),
     Command("KEYS pattern", 2, "readonly", _keys, "Lists the keys that match.", keys=NO_KEYS),
-    Command("RANDOMKEY", 1, "readonly", _random, "Returns some key.", keys=NO_KEYS),
+    Command("RANDOMKEY", 1, "readonly", _random, "Returns a random key.", keys=NO_KEYS),
     Command("DBSIZE", 1, "readonly", _dbsize, "Counts the keys of the database.", keys=NO_KEYS),
     Command("FLUSHDB [ASYNC|SYNC]", -1, "write", _flush, "Empties the database.", keys=NO_KEYS),
 ]

@@ -185,5 +185,5 @@ SORT_COMMANDS: Final = [
         level=SCRIPTS,
         find_keys=_keys,
     ),
-    Command(f"SORT_RO {_OPTIONS}", -2, "readonly", _sort, "Sorts, in a read.", level=SCRIPTS),
+    Command(f"SORT_RO {_OPTIONS}", -2, "readonly", _sort, "Read-only form of SORT.", level=SCRIPTS),
 ]

@@ -263,20 +263,20 @@ _MOVE: Final = "source target LEFT|RIGHT LEFT|RIGHT"
 _LISTS: Final = "numkeys key [key ...] LEFT|RIGHT [COUNT count]"
 _ZSETS: Final = "numkeys key [key ...] MIN|MAX [COUNT count]"
 LIST_POPS: Final = [
-    _row("LPOP key [count]", -2, _pop, "Takes the first elements.", ONE_KEY),
-    _row("RPOP key [count]", -2, _pop, "Takes the last elements.", ONE_KEY),
-    _row(f"LMPOP {_LISTS}", -4, _pop_first, "Takes from the first list that exists.", 1),
+    _row("LPOP key [count]", -2, _pop, "Pops the first elements.", ONE_KEY),
+    _row("RPOP key [count]", -2, _pop, "Pops the last elements.", ONE_KEY),
+    _row(f"LMPOP {_LISTS}", -4, _pop_first, "Pops from the first non-empty list.", 1),
     _row(f"LMOVE {_MOVE}", 5, _move, "Moves an element to another list.", TWO_KEYS),
-    _row("RPOPLPUSH source target", 3, _move, "Moves the last element to a front.", TWO_KEYS),
-    _row(f"BLPOP {_KEYS}", -3, _pop_element, "Takes a first element, or waits.", _BUT_LAST),
-    _row(f"BRPOP {_KEYS}", -3, _pop_element, "Takes a last element, or waits.", _BUT_LAST),
-    _row(f"BLMPOP timeout {_LISTS}", -5, _pop_first, "Runs LMPOP, or waits.", 2),
-    _row(f"BLMOVE {_MOVE} timeout", 6, _move, "Runs LMOVE, or waits.", TWO_KEYS),
-    _row("BRPOPLPUSH source target timeout", 4, _move, "Runs RPOPLPUSH, or waits.", TWO_KEYS),
+    _row("RPOPLPUSH source target", 3, _move, "Moves a list's tail to another's head.", TWO_KEYS),
+    _row(f"BLPOP {_KEYS}", -3, _pop_element, "Pops the first element; blocks if empty.", _BUT_LAST),
+    _row(f"BRPOP {_KEYS}", -3, _pop_element, "Pops the last element; blocks if empty.", _BUT_LAST),
+    _row(f"BLMPOP timeout {_LISTS}", -5, _pop_first, "Blocking form of LMPOP.", 2),
+    _row(f"BLMOVE {_MOVE} timeout", 6, _move, "Blocking form of LMOVE.", TWO_KEYS),
+    _row("BRPOPLPUSH source target timeout", 4, _move, "Blocking form of RPOPLPUSH.", TWO_KEYS),
 ]
 ZSET_POPS: Final = [
-    _row(f"ZMPOP {_ZSETS}", -4, _pop_first, "Takes from the first sorted set that exists.", 1),
-    _row(f"BZPOPMIN {_KEYS}", -3, _pop_first, "Takes a lowest member, or waits.", _BUT_LAST),
-    _row(f"BZPOPMAX {_KEYS}", -3, _pop_first, "Takes a highest member, or waits.", _BUT_LAST),
-    _row(f"BZMPOP timeout {_ZSETS}", -5, _pop_first, "Runs ZMPOP, or waits.", 2),
+    _row(f"ZMPOP {_ZSETS}", -4, _pop_first, "Pops from the first non-empty sorted set.", 1),
+    _row(f"BZPOPMIN {_KEYS}", -3, _pop_first, "Blocking form of ZPOPMIN.", _BUT_LAST),
+    _row(f"BZPOPMAX {_KEYS}", -3, _pop_first, "Blocking form of ZPOPMAX.", _BUT_LAST),
+    _row(f"BZMPOP timeout {_ZSETS}", -5, _pop_first, "Blocking form of ZMPOP.", 2),
 ]

@@ -136,8 +136,8 @@ class ListRows(Collection):
         known position is."""
         if first > last:
             return LEFT, iter(())
-        assert first >= 0, "the index is before the list"
-        assert last < self.count, "the index is behind the list"
+        assert first >= 0, "the index is before the start of the list"
+        assert last < self.count, "the index is past the end of the list"
         before, behind = self._nearest(LEFT, first), self._nearest(RIGHT, self.count - 1 - last)
         if self._marks is not None and before[0] and behind[0]:
             runs = self._runs()

@@ -269,7 +269,7 @@ class Sandbox:
     def _run_command(self, resp3: bool, *words: bytes) -> object:
         """A simple reply as its value, True for OK, and another one as itself and True."""
         call = self._call
-        assert call is not None, "no script runs"
+        assert call is not None, "no script is running"
         try:
             reply = call(words, resp3)
         except BaseException as failure:
@@ -294,14 +294,14 @@ class Sandbox:
 
     def _draw_seed(self) -> int:
         dice = self._dice
-        assert dice is not None, "no script runs"
+        assert dice is not None, "no script is running"
         return int(dice().random() * (1 << 32))
 
     def _sha1hex(self, text: bytes) -> bytes | None:
         return sha_of(text) if self._has_room(0) else None
 
     def _float_bytes(self, number: object, size: int) -> bytes | None:
-        assert isinstance(number, int | float), "Lua has checked it"
+        assert isinstance(number, int | float), "expected a number from Lua"
         if not self._has_room(0):
             return None
         try:
@@ -316,7 +316,7 @@ def sha_of(text: bytes) -> bytes:
 
 def _no_attribute(_owner: object, _name: object, _is_setting: bool) -> str:
     """No script gets an object of Python. If one did, it would lead nowhere."""
-    raise AttributeError("scripts see nothing of Python")
+    raise AttributeError("Lua scripts cannot access Python attributes")
 
 
 def _float_of(packed: bytes) -> float:
@@ -326,7 +326,7 @@ def _float_of(packed: bytes) -> float:
 
 def _log(line: bytes) -> None:
     """At any level of Redis: a client must not be able to fill the log of a node."""
-    logger.debug("a script says: %r", line)
+    logger.debug("Lua script log: %r", line)
 
 
 def _too_much(limit: bytes) -> TooMuchError:

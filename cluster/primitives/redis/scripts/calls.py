@@ -105,7 +105,9 @@ class ScriptCalls(ScriptHost):
         return run(db, words)
 
     def record(self, db: Database, row: Command, words: Words) -> bytes:
-        assert row.run is not None, "only the node serves this command"
+        assert row.run is not None, (
+            "this Redis command is handled by the node, and cannot run in a partition"
+        )
         changes, db.draw = db.changes, draw_of(self._place, len(self.effects))
         try:
             reply = row.run(db, words)
@@ -173,8 +175,8 @@ class ScriptCalls(ScriptHost):
         for key in row.keys_in(words):
             if partition_of(db.namespace, key, self._partition_count) != self._partition:
                 raise CommandError(
-                    f"CROSSSLOT '{shown(key)}' lives in another partition than the script's keys:"
-                    " give them one tag, or use a numbered database"
+                    f"CROSSSLOT '{shown(key)}' lives in another partition than the script's keys: "
+                    "use the same hash tag for all keys, or a numbered database"
                 )
 
     def _call_node(self, db: Database, may_write: bool, words: Words) -> bytes:

@@ -87,7 +87,7 @@ def _declares_writes(text: bytes) -> bool | None:
 
 
 def _scripting(db: Database) -> ScriptHost:
-    assert db.scripting is not None, "`run_row` has checked it"
+    assert db.scripting is not None, "a script command ran without a script host"
     return db.scripting
 
 
@@ -146,7 +146,7 @@ def _run_stored(db: Database, words: Words, may_write: bool) -> bytes:
     box = sandbox()
     if sha not in box.compiled:
         text = ScriptStore(db).text_of(sha)
-        assert text is not None, "the rows of a script come and go together"
+        assert text is not None, "the source of a stored script is missing"
         _compile(db, box, text)
     return _execute(db, box, sha, given, may_write)
 
@@ -202,9 +202,15 @@ SCRIPT_COMMANDS: Final = [
     _row(f"EVAL script {_GIVEN}", -3, "write", _eval, "Runs a Lua script, and stores it."),
     _row(f"EVALSHA sha1 {_GIVEN}", -3, "write", _evalsha, "Runs a stored script."),
     _row(f"EVAL_RO script {_GIVEN}", -3, "readonly", _eval_ro, "Runs a script that only reads."),
-    _row(f"EVALSHA_RO sha1 {_GIVEN}", -3, "readonly", _evalsha_ro, "Reads with a stored script."),
+    _row(
+        f"EVALSHA_RO sha1 {_GIVEN}", -3, "readonly", _evalsha_ro, "Runs a stored read-only script."
+    ),
     _row("SCRIPT|LOAD script", 3, "write script", _load, "Stores a script."),
-    _row("SCRIPT|EXISTS sha1 [sha1 ...]", -3, "readonly", _exists, "Tells which are stored."),
+    _row(
+        "SCRIPT|EXISTS sha1 [sha1 ...]", -3, "readonly", _exists, "Checks which scripts are stored."
+    ),
     _row("SCRIPT|FLUSH [ASYNC|SYNC]", -2, "write", _flush, "Drops the scripts of the database."),
 ]
-SCRIPT_INTERNALS: Final = [_row("FLO.SCRIPT script origin", 3, "write", _store, "Stores a text.")]
+SCRIPT_INTERNALS: Final = [
+    _row("FLO.SCRIPT script origin", 3, "write", _store, "Internal: stores a script's source.")
+]

@@ -170,7 +170,10 @@ class ScriptRound:
                 reply = reply_of(self.refusal)
             elif calls.nbytes + nbytes + len(reply) > most:
                 del calls.effects[effects:]
-                text = f"ERR the reply has more than {most >> 20} MiB: send this apart from scripts"
+                text = (
+                    f"ERR the reply has more than {most >> 20} MiB: send this command in a "
+                    "pipeline without scripts"
+                )
                 reply, calls.is_spoiled = error(text), True
             replies.append(reply)
             work += 1 + db.take_work()

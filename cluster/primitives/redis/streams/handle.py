@@ -12,6 +12,7 @@ from cluster.primitives.kv.retained_versions import STREAM
 from cluster.primitives.objects import read_object, scan_objects
 from cluster.primitives.redis.command import KEY_BYTES_MAX
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError
+from cluster.primitives.stored_texts import STREAM_NAME_TAKEN
 from cluster.primitives.stream.commands import open_stream
 from cluster.primitives.stream.keys import live_stream, put_key
 from cluster.primitives.stream.rows import (
@@ -120,7 +121,7 @@ def make_room(db: Database, key: bytes) -> bytes:
     check_not_engine(db, key)
     other, full = stored_stream(db, key), _STREAMS + db.prefix + key
     if other is not None and not other.has_key:
-        raise CommandError("ERR a client of Flo has made a stream of the new name: delete it there")
+        raise CommandError(STREAM_NAME_TAKEN.at(db.writing().level).decode())
     db.delete(key)
     db.forget()
     context = db.writing()

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 def rename_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) -> None:
     """Only the name moves: records and groups are stored behind the stream's id."""
     named = find_stream(db, source)
-    assert named is not None, "its key is there"
+    assert named is not None, "the source key exists, but its stream is missing"
     full, context, stream = make_room(db, target), db.writing(), named.stream
     db.delete(source, with_elements=False)
     context.streams.delete(context.txn, named.full)
@@ -49,7 +49,7 @@ def rename_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int
 def copy_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) -> None:
     """With its retention and its groups, but without their dead letters."""
     named = find_stream(db, source)
-    assert named is not None, "its key is there"
+    assert named is not None, "the source key exists, but its stream is missing"
     db.spend(named.stream.count, 0)
     records: list[Row] = []
     for row in scan_records(db.txn, named.stream, FIRST_ID):

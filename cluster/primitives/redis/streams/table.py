@@ -72,5 +72,11 @@ STREAM_COMMANDS: Final = [
     _row("XINFO|CONSUMERS key group", 4, "readonly", info.consumers_info, "Lists the consumers."),
 ]
 STREAM_INTERNALS: Final = [
-    _read(f"FLO.XREAD {_READ} {_STREAMS}", -4, "readonly", reads.resolve, "Replaces $ by ids.")
+    _read(
+        f"FLO.XREAD {_READ} {_STREAMS}",
+        -4,
+        "readonly",
+        reads.resolve,
+        "Internal: resolves $ to stream IDs.",
+    )
 ]

@@ -134,7 +134,7 @@ class Index:
         if node is None:
             row = self._txn.get(_ELEMENTS, key)
             if row is None:
-                raise corrupt(_ELEMENTS, key, "a node of an index is missing")
+                raise corrupt(_ELEMENTS, key, "a node of a sorted set's rank index is missing")
             node = self._nodes[key] = _decode(key, row, start, parent.counts[at])
         return node
 

@@ -40,7 +40,7 @@ def is_marked(txn: ReadTransaction) -> bool:
 def sweep(txn: WriteTransaction) -> bool:
     """Goes on at the mark; returns whether collections may be left."""
     mark = txn.get(Table.META, _MARK)
-    assert mark is not None, "the sweep has begun"
+    assert mark is not None, "the indexing of sorted sets has not started"
     start, room = unseal(Table.META, _MARK, mark), ROWS_PER_ENTRY
     while room > 0:
         key = _first_key(txn, start)

@@ -150,15 +150,43 @@ ZSET_READS: Final = [
     Command("ZSCORE key member", 3, _R, _zscore, "Returns a score."),
     Command("ZMSCORE key member [member ...]", -3, _R, _zmscore, "Returns several scores."),
     Command("ZCOUNT key min max", 4, _R, _zcount, "Counts the members between two scores."),
-    Command("ZLEXCOUNT key min max", 4, _R, _zcount, "Counts the members between two others."),
+    Command("ZLEXCOUNT key min max", 4, _R, _zcount, "Counts the members in a lexical range."),
     Command("ZRANK key member [WITHSCORE]", -3, _R, _zrank, "Returns a rank."),
     Command("ZREVRANK key member [WITHSCORE]", -3, _R, _zrank, "Returns a rank from the top."),
     Command(_ZRANGE, -4, _R, _zrange, "Reads a range of members."),
-    Command("ZREVRANGE key start stop [WITHSCORES]", -4, _R, _zrange, "Reads down, by rank."),
-    Command(f"ZRANGEBYSCORE key min max {_BOTH}", -4, _R, _zrange, "Reads up, by score."),
-    Command(f"ZREVRANGEBYSCORE key max min {_BOTH}", -4, _R, _zrange, "Reads down, by score."),
-    Command(f"ZRANGEBYLEX key min max {_LIMIT}", -4, _R, _zrange, "Reads up, by member."),
-    Command(f"ZREVRANGEBYLEX key max min {_LIMIT}", -4, _R, _zrange, "Reads down, by member."),
-    Command("ZSCAN key cursor [MATCH pattern] [COUNT count]", -3, _R, _zscan, "Reads in pages."),
+    Command(
+        "ZREVRANGE key start stop [WITHSCORES]",
+        -4,
+        _R,
+        _zrange,
+        "Returns a rank range, descending.",
+    ),
+    Command(
+        f"ZRANGEBYSCORE key min max {_BOTH}", -4, _R, _zrange, "Returns a score range, ascending."
+    ),
+    Command(
+        f"ZREVRANGEBYSCORE key max min {_BOTH}",
+        -4,
+        _R,
+        _zrange,
+        "Returns a score range, descending.",
+    ),
+    Command(
+        f"ZRANGEBYLEX key min max {_LIMIT}", -4, _R, _zrange, "Returns a lexical range, ascending."
+    ),
+    Command(
+        f"ZREVRANGEBYLEX key max min {_LIMIT}",
+        -4,
+        _R,
+        _zrange,
+        "Returns a lexical range, descending.",
+    ),
+    Command(
+        "ZSCAN key cursor [MATCH pattern] [COUNT count]",
+        -3,
+        _R,
+        _zscan,
+        "Iterates over the elements with a cursor.",
+    ),
     Command("ZRANDMEMBER key [count] [WITHSCORES]", -2, _R, _zrandmember, "Draws members."),
 ]

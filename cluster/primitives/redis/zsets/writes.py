@@ -191,7 +191,7 @@ ZSET_WRITES: Final = [
     Command("ZREMRANGEBYRANK key start stop", 4, "write", _zremrange, "Removes a range of ranks."),
     Command("ZREMRANGEBYSCORE key min max", 4, "write", _zremrange, "Removes a range of scores."),
     Command("ZREMRANGEBYLEX key min max", 4, "write", _zremrange, "Removes a range of members."),
-    Command("ZPOPMIN key [count]", -2, "write", _zpop, "Takes the lowest members."),
-    Command("ZPOPMAX key [count]", -2, "write", _zpop, "Takes the highest members."),
+    Command("ZPOPMIN key [count]", -2, "write", _zpop, "Pops the lowest-scored members."),
+    Command("ZPOPMAX key [count]", -2, "write", _zpop, "Pops the highest-scored members."),
     Command(_STORE, -5, "write", _zrangestore, "Stores a range under a key.", keys=TWO_KEYS),
 ]
