@@ -15,9 +15,9 @@ def _check() -> None:
     if missing is not None and found is None:
         raise missing  # It says what is wrong with the package.
     raise ImportError(
-        "the server needs the package `flo` of flo-cluster, but `import flo` finds"
-        f" {getattr(found, '__file__', found)}. If that is the official SDK (flo-python), give it"
-        " an environment of its own; if it is a module of yours, rename it"
+        "the server needs the package `flo` of flo-cluster, but `import flo` finds "
+        f"{getattr(found, '__file__', found)}. If that is the official SDK (flo-python), install "
+        "it in a separate environment; if it is your own module, rename it"
     ) from missing
 
 

@@ -31,7 +31,7 @@ class _State(Enum):
     STARTING = "is still starting"
     RUNNING = "runs"
     STOPPING = "is stopping"
-    STOPPED = "is stopped; make a new Node to start it again"
+    STOPPED = "is stopped; create a new Node to start it again"
 
 
 class Node:
@@ -100,7 +100,7 @@ class Node:
             await node.stop()
         """
         if self._state is not _State.NEW:
-            raise RuntimeError(f"a Node is started once: this one {self._state.value}")
+            raise RuntimeError(f"a Node can be started only once: this one {self._state.value}")
         # Import late, so that a program loads the server only when it runs one.
         from cluster.engine.host.inline import InlineEngine
         from cluster.node import NodeCore

@@ -38,7 +38,7 @@ class HeldPorts:
             port = self.numbers[-1] + 1 if adjacent and self.numbers else rng.choice(PORTS)
             try:
                 if adjacent and port not in PORTS:
-                    raise OSError("the port is not for tests")
+                    raise OSError("the port is outside the range that tests may use")
                 each.bind((HOST, port))
             except OSError:
                 each.close()

@@ -36,34 +36,39 @@ LEVELS: tuple[Level, ...] = (
     Level(
         5,
         "0.3.0",
-        "Outcomes of deliveries, pauses after failures; dead letters of groups are listed.",
+        "Delivery outcomes and retry backoff; dead letters of consumer groups can be listed.",
     ),
     Level(
         6,
         "0.4.0",
-        "Counters are marked, the history of keys is bounded in bytes, expiries have a version;"
-        " paths of JSON documents have names in quotes; queues can be deleted.",
+        "Counters have a type marker, key history is limited in bytes, and expirations have a "
+        "version; JSON paths accept quoted names; queues can be deleted.",
     ),
-    Level(7, "0.5.0", "Functions, runs, posts and their tables; system keys; commits with posts."),
+    Level(
+        7,
+        "0.5.0",
+        "Durable functions, runs and outbox messages; system keys; transactions with outbox "
+        "messages.",
+    ),
     Level(8, "0.6.0", "Redis commands: keys without history, sorted sets, numbered databases."),
     Level(
         9,
         "0.7.0",
-        "Rules of functions, lanes, waits for events; runs and system keys of the engine.",
+        "Flow control rules of functions, concurrency lanes, waits for events; runs and system "
+        "keys of the engine.",
     ),
     Level(
         10,
         "0.8.0",
-        "The control partition with API keys and the audit; TLS between nodes; ids of sessions"
-        " cannot be guessed, the outcome of a transaction names its namespace, and runs of two"
-        " namespaces may have the same id.",
+        "The control partition with API keys and the audit log; TLS between nodes; unguessable "
+        "session ids; transaction outcomes and run ids are scoped to their namespace.",
     ),
     Level(
         11,
         "0.9.0",
-        "A create does not shorten the age limit of `@events`; steps can be edited and runs"
-        " deleted; runs keep more notes, and are announced in `@topics`; a pause may free a place"
-        " in a lane, and a lane may stay with its worker.",
+        "Creating the `@events` stream does not shorten its retention; steps can be edited and "
+        "runs deleted; runs keep more history, and are announced in `@topics`; a paused run may "
+        "release its concurrency slot, and a concurrency lane may be pinned to a worker.",
     ),
     Level(
         12,
@@ -71,25 +76,25 @@ LEVELS: tuple[Level, ...] = (
         "Redis hashes, sets, lists and streams; blocking pops; scripts and their effects;"
         " published messages between nodes.",
     ),
-    Level(13, "0.11.0", "Pulses between nodes, in place of the heartbeats of idle partitions."),
+    Level(13, "0.11.0", "Node-level heartbeats replace the heartbeats of idle partitions."),
     Level(
         14,
         "0.12.0",
-        "Configuration entries and replica ids; members and plan in the control partition; logs"
-        " of deleted replicas are dropped; replicas.json and members.json.",
+        "Raft configuration entries and replica ids; members and replica placement in the "
+        "control partition; logs of deleted replicas are dropped; replicas.json and members.json.",
     ),
     Level(
         15,
         "0.13.0",
-        "Runs continue as new, and roll back before they end as cancelled or timed out; functions"
-        " keep failed runs longer, and limit lost leases; a release may block its run, and an"
-        " order unblocks it.",
+        "Runs can continue as new, and run their compensations when cancelled or timed out; "
+        "functions keep failed runs longer, and limit lost leases; a worker can block a run, and "
+        "an operator can unblock it.",
     ),
     Level(
         16,
         "0.14.0",
-        "Runs keep their idempotency key, headers and scheduled time; a deferred LEAVE spares the"
-        " call of a run that has continued as new.",
+        "Runs keep their idempotency key, headers and scheduled time; a delayed request to "
+        "detach a caller (LEAVE) does not affect a call made after the run continued as new.",
     ),
     Level(
         17,
@@ -100,7 +105,7 @@ LEVELS: tuple[Level, ...] = (
     Level(
         18,
         "0.16.0",
-        "A node can belong to a machine.",
+        "Several node processes can be grouped as one machine.",
     ),
     Level(
         19,
@@ -210,6 +215,6 @@ def decode_level(data: bytes) -> tuple[int, str]:
 def too_new(what: str, level: int, release: str) -> str:
     """The message when this program is too old for some data; it names the release to use."""
     return (
-        f"{what} is at level {level}, this program knows levels up to {NEWEST}: use Flo {release}"
-        " or newer"
+        f"{what} is at level {level}, but this release supports levels up to {NEWEST}: use Flo "
+        f"{release} or newer"
     )

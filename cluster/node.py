@@ -333,7 +333,7 @@ class NodeCore:
         topology.on_document.append(follow)
         registry, access = self._parts.members.registry, self._parts.access
         if registry is None or access is None:
-            raise AssertionError("only simulations have no control partition")
+            raise AssertionError("a node outside a simulation must have a control partition")
         directory, machine = self._data.directory, self.config.machine
         reception = JoinHandler(
             topology, directory, registry, access, handler.linked, machine=machine
@@ -425,8 +425,8 @@ class NodeCore:
         if taken is not None:
             await self._gateway.close()
             raise StartError(
-                f"cannot listen for clients on {listen}: {taken.strerror or taken}. Stop what"
-                f" listens there, or choose another address with {option}"
+                f"cannot listen for clients on {listen}: {taken.strerror or taken}. Stop the "
+                f"process that listens there, or choose another address with {option}"
             ) from taken
         failed: ListenError | None = None
         try:
@@ -442,7 +442,7 @@ class NodeCore:
             self._api.open()
             access = self._parts.access
             tls = None if self.certificates is None else self.certificates.context
-            assert access is not None, "only simulations have no control partition"
+            assert access is not None, "a node outside a simulation must have a control partition"
             site = NodeInfo(
                 self.config, self._gateway, self._clock, self._api, access=access, tls=tls
             )

@@ -163,7 +163,7 @@ class EmbeddedCluster:
 
     def _check(self, node_id: int) -> None:
         if node_id not in self._configs:
-            raise ValueError(f"node {node_id}: the nodes are {sorted(self._configs)}")
+            raise ValueError(f"unknown node {node_id}: the nodes are {sorted(self._configs)}")
 
     def _close(self) -> None:
         self._loop.call_soon_threadsafe(self._closing.set)
@@ -296,8 +296,8 @@ class MovedClock(SystemClock):
             if not looks and self.monotonic() > until:
                 names = [f"{run.function.decode()} {format_id(run.id)}" for run in held[:5]]
                 raise TimeoutError(
-                    f"workers are still busy after {timeout_s:g} s, with {names}: give a longer"
-                    " timeout, or use `jump`, which does not wait for them"
+                    f"workers are still busy after {timeout_s:g} s, with {names}: pass a longer "
+                    "timeout, or use `jump`, which does not wait for them"
                 )
 
 

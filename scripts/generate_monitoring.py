@@ -40,7 +40,7 @@ _SCRAPES = (
         "warning",
         False,
         "{{ $labels.instance }} cannot be scraped",
-        "start the node, or check the way from Prometheus to its client port",
+        "start the node, or check the network from Prometheus to its client port",
     ),
     # Without it, no_leader would be silent just when all nodes are gone.
     Alert(
@@ -50,7 +50,7 @@ _SCRAPES = (
         "critical",
         True,
         "no node can be scraped",
-        "start the nodes, or check the way from Prometheus to their client ports",
+        "start the nodes, or check the network from Prometheus to their client ports",
     ),
 )
 

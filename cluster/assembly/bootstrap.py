@@ -131,11 +131,13 @@ def _check_settings(config: NodeConfig) -> None:
     own = config.own.address
     if is_every_interface(own.host):
         raise StartError(
-            f"cannot join: other nodes cannot dial {own}, which means every interface. Give"
-            f" --peer-listen the name or address of this machine, as HOST:{own.port}"
+            f"cannot join: other nodes cannot connect to {own}, which means every interface. Set "
+            f"--peer-listen to this machine's name or address, for example HOST:{own.port}"
         )
     if all(each == own for each in config.join):
-        raise StartError(f"cannot join {own}, which is this node: give --join another node")
+        raise StartError(
+            f"cannot join {own}, which is this node: pass another node's address to --join"
+        )
 
 
 async def check_address_free(address: Address, option: str) -> None:
@@ -145,8 +147,8 @@ async def check_address_free(address: Address, option: str) -> None:
         server = await listen(loop, _RejectingProtocol, address.host, address.port)
     except (OSError, UnicodeError) as error:
         raise StartError(
-            f"cannot listen on {address}: {error}. Stop what listens there, or choose another"
-            f" address with {option}"
+            f"cannot listen on {address}: {error}. Stop the process that listens there, or choose "
+            f"another address with {option}"
         ) from error
     await stop_listening(server)
 
@@ -198,7 +200,11 @@ class _JoinClient:
         try:
             await visit.ask(address)
         except (OSError, UnicodeError) as error:
-            hint = "" if is_this_machine(address.host) else " (does it listen on loopback alone?)"
+            hint = (
+                ""
+                if is_this_machine(address.host)
+                else " (does that node listen only on loopback?)"
+            )
             is_refused = isinstance(error, ConnectionRefusedError)
             return f"cannot connect: {str(error) or 'no answer'}{hint if is_refused else ''}"
         answer = visit.answer
@@ -208,7 +214,7 @@ class _JoinClient:
                 raise StartError(f"cannot join {address}: {text}")
             return welcome_of(text) if answer[0] == WELCOME else text
         if visit.link.established:
-            return "it has hung up without an answer"
+            return "the peer closed the connection without a response"
         problem = self._problem(visit, address)
         self._hang_ups[address] = hang_ups + 1
         if hang_ups + 1 >= _HANG_UPS_MAX or visit.link.handshake.done:
@@ -220,17 +226,19 @@ class _JoinClient:
         handshake = visit.link.handshake
         if handshake.peer is not None and handshake.peer.level < MEMBERS:
             return (
-                f"node {handshake.peer.node_id} runs a release before {release_of(MEMBERS)}, which"
-                " lets no node join: upgrade all nodes first"
+                f"node {handshake.peer.node_id} runs a release before {release_of(MEMBERS)}, "
+                "which does not support joining: upgrade all nodes first"
             )
         refused = handshake.refused_by_peer or handshake.refused_by_us
         if refused is not None:
             return refused.message
         if handshake.awaits_trust:
-            return "it has another cluster secret: give all nodes the same --secret-file"
+            return (
+                "the peer has a different cluster secret: use the same --secret-file on all nodes"
+            )
         problem = (
-            "it does not answer as a node's peer port does: give --join that port, by default the"
-            " client port + 500"
+            "the address is not a node's peer port: pass the peer port to --join, by default the "
+            "client port + 500"
         )
         if is_this_machine(address.host):
             return problem

@@ -180,8 +180,8 @@ class NodeData:
         """
         if level > NEWEST:
             raise DataDirectoryError(
-                f"a peer has sent data of level {level}, this program knows levels up to {NEWEST}:"
-                " start this node with the release that the peer runs"
+                f"a peer has sent data of level {level}, but this release supports levels up to "
+                f"{NEWEST}: start this node with the release that the peer runs"
             )
         self.directory.note_level(level)
 
@@ -273,7 +273,9 @@ class NodeData:
         if (data_dir / INITIALIZED).exists() and not _has_segments(folder):
             self.close()
             if folder.is_symlink() and not folder.exists():
-                raise StartError(f"{folder} links to a missing folder: mount or create that")
+                raise StartError(
+                    f"{folder} links to a missing directory: mount or create the link's target"
+                )
             raise LogLostError(
                 f"the log is missing: {folder} is gone or empty, but {data_dir} has been in use."
                 " Without its log this node would forget what it voted for and acknowledged"
@@ -326,7 +328,7 @@ class NodeData:
         self._forget_store(number)
         replica = self.replicas[number] = self._open_store(number, None)
         if replica.applied_index < self.wal.group(number).base_index:
-            raise CorruptState("the state is older than the log")
+            raise CorruptState("the state is older than the log's first entry")
         self._stores[number].check_pages(NODE_BUDGET)
         replica.is_degraded = True
         self._stores[number].note_damage(CorruptState())  # For the next start.
@@ -394,7 +396,10 @@ class NodeData:
         except CorruptState as found:
             damage = found
         if damage is not None:
-            logger.error("%s. Snapshot and log have the same data, if they are intact", damage)
+            logger.error(
+                "%s. The state can be rebuilt from the snapshot and the log, if they are intact",
+                damage,
+            )
             self._forget_store(number)
             if has_checkpoint(folder):
                 self._check_rebuild(number, damage)
@@ -407,9 +412,9 @@ class NodeData:
         if applied_index < base_index and (latest is None or latest.last_index < base_index):
             replica.abandon()
             raise SnapshotDamaged(
-                f"{snapshots.folder} lacks the snapshot of entry {base_index} or a"
-                f" later one: the state ends with entry {applied_index}, and the log no longer"
-                " holds what is between them"
+                f"{snapshots.folder} lacks the snapshot of entry {base_index} or a later one: the "
+                f"state ends with entry {applied_index}, and the log no longer has the entries in "
+                "between"
             )
         if latest is None or not restore_point(self.wal, number, latest, applied_index):
             return replica
@@ -435,7 +440,9 @@ class NodeData:
                 self._begin_anew(number)
         except SnapshotDamaged:
             logger.error(
-                "%s: %s. There is no intact copy; other rows are served", store.path, damage
+                "%s: %s. There is no intact copy; undamaged rows are still served",
+                store.path,
+                damage,
             )
             return
         raise CorruptState(damage)
@@ -452,16 +459,24 @@ class NodeData:
     def _suspect(self, number: int, folder: Path) -> None:
         """Distrusts a state that was damaged, or whose opening ended the node, unless it is the
         only copy: somebody else may have killed the node."""
-        what = "the node died while it opened" if killed_by(folder) else "there was a fault in"
+        what = (
+            "the node died while it opened"
+            if killed_by(folder)
+            else "damage or a crash was recorded for"
+        )
         try:
             self._begin_anew(number, intact=True)
         except SnapshotDamaged as missing:
             if self._is_replaceable(number) and take_second_kill(folder):
                 raise CorruptState(f"{folder}: {what} this state, twice") from missing
-            why = "It returns to its checkpoint" if has_checkpoint(folder) else str(missing)
+            why = (
+                "The state is rolled back to its checkpoint"
+                if has_checkpoint(folder)
+                else str(missing)
+            )
             logger.error("%s: %s this state. %s", folder, what, why)
             return
-        logger.error("%s: %s this state; it is rebuilt", folder, what)
+        logger.error("%s: %s this state; rebuilding the state", folder, what)
         distrust(folder)
 
     def _forget_store(self, number: int) -> None:
@@ -484,12 +499,15 @@ class NodeData:
             except SnapshotDamaged:
                 if base_index:
                     raise
-                logger.warning("partition %d: damaged snapshot; the log has everything", number)
+                logger.warning(
+                    "partition %d: damaged snapshot; rebuilding the state from the complete log",
+                    number,
+                )
                 snapshots.latest = None
         if base_index:
             raise SnapshotDamaged(
-                f"{snapshots.folder} lacks the snapshot of entry {base_index} or a later one: the"
-                " state is not trusted, and the log no longer holds what came before"
+                f"{snapshots.folder} lacks the snapshot of entry {base_index} or a later one: the "
+                "state may be damaged, and the log no longer has the entries needed to rebuild it"
             )
         return None
 

@@ -35,7 +35,7 @@ def prepare_directory(data_dir: Path) -> None:
     try:
         restore_from_spares(data_dir)
         if is_interrupted(data_dir):
-            _set_aside(data_dir, "the last start has found lost entries")
+            _set_aside(data_dir, "the previous start found that log entries were lost")
     except DataDirectoryError as error:
         raise StartError(str(error)) from error
 
@@ -113,9 +113,9 @@ def _open_whole(config: "NodeConfig") -> NodeData:
 def _set_aside(data_dir: Path, loss: str) -> None:
     folder = set_aside(data_dir)
     logger.error(
-        "%s. This node counts as a lost disk: it has no vote until the other nodes have repaired"
-        " it. Its files are now in %s; check the disk, and delete that folder after the repair. If"
-        " too few intact nodes are left, stop all nodes, and pass their data directories and that"
-        " folder to `flo restore`",
+        "%s. This node is treated as having lost its disk: it cannot vote until the other nodes "
+        "have repaired it. Its files are now in %s; check the disk, and delete that folder after "
+        "the repair. If too few intact nodes are left, stop all nodes, and pass their data "
+        "directories and that folder to `flo restore`",
         *(loss, folder),
     )

@@ -64,9 +64,9 @@ def roster_of(data_dir: Path, processes: int) -> MemberNumbers:
     new = [each for each in range(1, processes) if each not in others]
     if present and 0 not in present:
         logger.warning(
-            "member 0 was removed from the cluster, and members join only through it, so this"
-            " machine gets no new or emptied member: remove the rest with `flo cluster remove"
-            " NODE --machine`, and join again with an empty data directory"
+            "member 0 was removed from the cluster, so this machine cannot add or replace "
+            "members, which join through member 0: remove the remaining members with `flo "
+            "cluster remove NODE --machine`, and join again with an empty data directory"
         )
     return MemberNumbers(present, new if 0 in present else [])
 
@@ -80,8 +80,9 @@ def check_distinct(data_dir: Path, numbers: Sequence[int]) -> None:
             standing = read_standing(path)
         if standing is not None and paths.setdefault(standing.node_id, path) != path:
             raise StartError(
-                f"{paths[standing.node_id]} and {path} both have the data of node"
-                f" {standing.node_id}: move the copy away. A new member starts without a directory"
+                f"{paths[standing.node_id]} and {path} both have the data of node "
+                f"{standing.node_id}: move the copy elsewhere. A new member creates its own "
+                "directory"
             )
 
 
@@ -95,11 +96,13 @@ async def check_free(config: NodeConfig, numbers: Sequence[int]) -> None:
         await check_address_free(listener.address, "--dialect-listen")
     if config.ironflow_port:
         api = config.listen._replace(port=config.ironflow_port)
-        await check_address_free(api, "--ironflow-port, or 0 for none")
+        await check_address_free(api, "--ironflow-port (0 disables the port)")
     for number in numbers:
         member = member_config(config, number, len(numbers))
         for address, option in ((member.listen, "--listen"), (member.peer_listen, "--peer-listen")):
-            await check_address_free(address, f"{option}, from which member {number} has this port")
+            await check_address_free(
+                address, f"{option}, from which the port of member {number} is derived"
+            )
 
 
 def make_room(config: NodeConfig) -> None:

@@ -110,7 +110,11 @@ class Members:
         try:
             self._directory.store_document(document)
         except DataDirectoryError as error:
-            logger.error("the next start will not know the current members at once: %s", error)
+            logger.error(
+                "cannot save the member list, so the next start will begin with an outdated one: "
+                "%s",
+                error,
+            )
         self._follow()
         self.steering.hurry()
         if document.is_removed(self._topology.node_id):
@@ -135,16 +139,16 @@ class Members:
         if not self._directory.is_founder:
             return True  # The refusal is from before it gave up.
         if self.hosting.succeed():
-            logger.warning("this node has lost its data: it gets new copies from the others")
+            logger.warning("this node has lost its data: copying its replicas from the other nodes")
             return True
         if len(self._directory.founding.zones) > 1:
             return False
         # It leads all its partitions alone, and would go on answering for the real cluster.
         self._on_failure(
             NodeFailedError(
-                f"it has bootstrapped a new cluster in {self._directory.path}, but node {node_id}"
-                " belongs to the former one. Start it on an empty directory with --join and"
-                " the peer address of another node"
+                f"this node has bootstrapped a new cluster in {self._directory.path}, but node "
+                f"{node_id} belongs to the previous cluster. Start this node on an empty "
+                "directory with --join and the peer address of another node"
             )
         )
         return True

@@ -58,7 +58,12 @@ class Digests:
         elif work is not None and work.entry == asked.entry:
             tell((0, b""))
         else:
-            tell(refused(Reason.NOT_FOUND, f"node {asked.node} has given up this digest"))
+            tell(
+                refused(
+                    Reason.NOT_FOUND,
+                    f"node {asked.node} has cancelled the computation of this state digest",
+                )
+            )
 
     def tick(self) -> None:
         if not self._works:
@@ -100,7 +105,9 @@ class Digests:
                     return False
         except Exception as error:
             # If the state is damaged, the replica finds that by itself.
-            logger.warning("partition %d: no digest for a backup: %s", number, error)
+            logger.warning(
+                "partition %d: cannot compute the state digest for a backup: %s", number, error
+            )
         else:
             self._found[number] = work.entry, digest
         return True

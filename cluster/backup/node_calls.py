@@ -126,7 +126,9 @@ class NodeCalls(CallOwner):
         call.expire()
 
     def timeout_refusal(self, call: Call) -> Refusal:
-        return busy(f"node {call.forwarded_to} did not answer for partition {call.partition}")
+        return busy(
+            f"node {call.forwarded_to} did not respond to a request for partition {call.partition}"
+        )
 
     def forget(self, call: Call) -> None:
         if call.bucket is not None:
@@ -165,5 +167,5 @@ def _outcome_of(node: NodeId, result: Result, fields: tuple[Shape, ...], needs: 
 
 
 def unreadable(node: NodeId) -> Refusal:
-    message = f"the answer of node {node} cannot be read: run the same release on all nodes"
+    message = f"the response of node {node} cannot be read: run the same release on all nodes"
     return Refusal(Reason.INTERNAL, Ran.NO, message)

@@ -33,14 +33,18 @@ def set_aside(data_dir: Path, number: int) -> None:
     if not state.exists() or (kept.exists() and kept.samefile(state)):
         return
     if kept.exists():
-        logger.warning("partition %d: deleting %s, as only the last one is kept", number, kept)
+        logger.warning(
+            "partition %d: deleting %s, because only the most recently replaced state file is kept",
+            number,
+            kept,
+        )
         delete_file(kept)
     try:
         kept.hardlink_to(state)
     except OSError:  # Some file systems have no hard links.
         state.rename(kept)
     sync_path(kept.parent)
-    logger.warning("partition %d: its state is set aside as %s", number, kept)
+    logger.warning("partition %d: the replaced state is set aside as %s", number, kept)
 
 
 def set_aside_bytes(data_dir: Path) -> int:

@@ -89,7 +89,10 @@ class _Download:
         number, needed = self.partition.partition_id, max(self.partition.group.base_index, 1)
         self._least = min(self._least, applied)
         if applied < needed:
-            self.problem = f"it ends with entry {applied}, and the log here begins after {needed}"
+            self.problem = (
+                f"the peer's state ends with entry {applied}, but this node's log begins after "
+                f"entry {needed}"
+            )
         elif index >= self._least:
             logger.info("partition %d: copying the state of node %d", number, self.node)
             info = SnapshotInfo(index, term, size, digest)
@@ -107,7 +110,7 @@ class _Download:
     def _received(self, incoming: IncomingSnapshot, offset: int, fields: tuple[Any, ...]) -> None:
         data: bytes = fields[0]
         if not data:
-            self.problem = "its snapshot ends too early"
+            self.problem = "the peer's snapshot ends too early"
         elif offset == incoming.received:  # After a gap, `go_on` asks again.
             incoming.write(data)
             self._piece_bytes, self._refusals = len(data), 0
@@ -174,7 +177,10 @@ class Repairs:
         for number, partition in self._groups.items():
             sources = read_mark(data_dir, number)
             if sources is not None and self.has_peers(number):
-                why = "its rows differed from those of the majority before this start"
+                why = (
+                    "the replica's rows differed from those of the majority before the node "
+                    "restarted"
+                )
                 self._rejected[number] = _RejectedState(
                     partition, sources, why, True, is_recorded=True
                 )
@@ -241,12 +247,12 @@ class Repairs:
             return
         has_successor = bool(group.leader) and not group.is_leader
         if has_successor or self._calls.now() >= rejected.stops_at:
-            logger.error("partition %d: this replica is replaced: %s", number, rejected.why)
+            logger.error("partition %d: replacing this replica: %s", number, rejected.why)
             if rejected.differs:
                 partition.store()
             else:
                 partition.damage = rejected.why
-            partition.retire(f"{AWAITS_COPY}. A comparison has found: {rejected.why}")
+            partition.retire(f"{AWAITS_COPY}. A replica comparison found: {rejected.why}")
             self._request_turn(number)
             self._record(number)
 
@@ -259,7 +265,11 @@ class Repairs:
                 if rejected.differs:
                     mark(self._data_dir, number, rejected.sources)
             except (OSError, SyncFailed) as error:
-                logger.error("partition %d: cannot set its state aside yet: %s", number, error)
+                logger.error(
+                    "partition %d: cannot move the divergent state file aside yet: %s",
+                    number,
+                    error,
+                )
                 return False
             rejected.is_recorded = True
         return True

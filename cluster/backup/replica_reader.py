@@ -52,7 +52,7 @@ class ReplicaReader:
             partition = self._groups.get(asked.partition)
             where = f"partition {asked.partition} on node {asked.node}"
             if partition is None or not partition.serves:
-                result = refused(Reason.SHARD_BUSY, f"{where} has no replica that works")
+                result = refused(Reason.SHARD_BUSY, f"{where} has no working replica")
             else:
                 try:
                     result = read(partition, asked)
@@ -71,12 +71,12 @@ class ReplicaReader:
         if is_wanted and partition.disk_full:
             raise OSError("the disk is full: free space there")
         if partition.damage:
-            raise OSError("its state is damaged; `flo doctor` says what helps")
+            raise OSError("the replica's state is damaged; run `flo doctor` for repair steps")
         if is_wanted and self._must_stream(partition):
             self._compaction.retention.note_backup(asked.partition, asked.least)
             latest = self._streamed.take(partition, asked.least)
         elif is_wanted and not self._compaction.want_snapshot(asked.partition, asked.least):
-            raise OSError("its snapshot cannot be written; the node's log tells why")
+            raise OSError("the snapshot cannot be written; see the node's log for the cause")
         return (0, applied, 0, 0, 0, b"") if latest is None else (0, applied, *latest)
 
     def _must_stream(self, partition: Partition) -> bool:
@@ -98,7 +98,7 @@ class ReplicaReader:
         self._compaction.retention.note_backup(asked.partition, source.info.last_index)
         size = source.info.size
         if asked.offset > size:
-            message = f"offset {asked.offset}: the snapshot has {size} bytes"
+            message = f"offset {asked.offset} is out of range: the snapshot has {size} bytes"
             return refused(Reason.OUT_OF_RANGE, message)
         data = source.read(asked.offset, _PIECE_BYTES) if asked.offset < size else b""
         if asked.offset + len(data) >= size:
@@ -108,7 +108,10 @@ class ReplicaReader:
     def log(self, partition: Partition, asked: LogRead) -> Result:
         log, first = self._wal.group(asked.partition), asked.first
         if asked.last < first:
-            message = f"entries {first} to {asked.last}: the last is before the first"
+            message = (
+                f"invalid range of log entries {first} to {asked.last}: the last is before the "
+                "first"
+            )
             return refused(Reason.OUT_OF_RANGE, message)
         if first < log.first_index:
             return refused(Reason.NOT_FOUND, f"node {asked.node} has compacted entry {first}")

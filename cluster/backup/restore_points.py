@@ -88,7 +88,7 @@ class RestorePointAttempt:
         if not self._unled:
             self._hold()
         elif not self._unasked:
-            message = f"partition {min(self._unled)} has no leader that this node reaches"
+            message = f"partition {min(self._unled)} has no leader that this node can reach"
             self._done(self._too_old or Refusal(Reason.LEADER_UNKNOWN, Ran.NO, message))
 
     def _hold(self) -> None:
@@ -116,7 +116,9 @@ class RestorePointAttempt:
         if not self._missing:
             self._answer()
         elif not self._unasked:
-            self._done(busy("this node cannot tell whether there are keys: start all nodes"))
+            self._done(
+                busy("this node cannot determine whether the cluster has API keys: start all nodes")
+            )
 
     def _answer(self) -> None:
         self._done(RestorePointCreated(tuple(sorted(self._marks))))

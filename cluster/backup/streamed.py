@@ -61,7 +61,7 @@ class StreamedSnapshots:
                 self._close(number)
                 if isinstance(error, CorruptState) and stream.partition is partition:
                     partition.stop_damaged(str(error))
-                raise OSError(f"its state cannot be copied: {error}") from error
+                raise OSError(f"the replica's state cannot be copied: {error}") from error
         return stream.info
 
     def read(self, number: int, digest: bytes, offset: int, count: int) -> bytes | None:

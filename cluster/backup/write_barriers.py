@@ -106,7 +106,7 @@ class WriteBarriers:
     def hold(self, order: BarrierRequest, tell: Tell) -> None:
         now = self._clock.monotonic()
         if self._held or now < self._rests_until:
-            tell(refused(Reason.SHARD_BUSY, "another restore point is being made"))
+            tell(refused(Reason.SHARD_BUSY, "another restore point is being created"))
             return
         for number in order.partitions:
             refusal = _objection(number, self._groups.get(number))
@@ -157,7 +157,10 @@ class WriteBarriers:
     def _lapse(self, order: BarrierRequest) -> Result | None:
         """The refusal if any command may have been appended since the hold began."""
         if self._token != order.token:
-            message = f"a leader's hold of {self._hold_s:.2f} s has run out"
+            message = (
+                f"the restore point was not complete within {self._hold_s:.2f} s, the longest "
+                "that a leader pauses writes"
+            )
             return refused(Reason.SHARD_BUSY, message)
         for partition, term in self._held.items():
             if partition.group.term != term:

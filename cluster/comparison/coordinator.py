@@ -120,7 +120,7 @@ class Comparison:
             return no_digest(wire.UNCHECKED if is_final else LATE, outcome.message)
         _, self._tally.releases[node], instance, fields = cast("Any", outcome)
         if self._instances.setdefault(node, instance) != instance:
-            return no_digest(wire.UNCHECKED, "it has restarted during the comparison")
+            return no_digest(wire.UNCHECKED, "the replica has restarted during the comparison")
         return RangeDigest(*fields)
 
     def _count(self) -> None:
@@ -138,7 +138,9 @@ class Comparison:
         if digest is None or digest.table == END:
             self._decide()
         elif self._tally.having(wire.REPAIRING):
-            left = no_digest(wire.UNCHECKED, "the comparison waits for the repair")
+            left = no_digest(
+                wire.UNCHECKED, "the comparison is postponed until a replica is repaired"
+            )
             self._tally.count(dict.fromkeys(self._tally.agreeing, left))
             self._decide()
         elif self.is_background:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cluster.control.devices import NodeEnvironment
     from cluster.partition.partition import Partition
 
-NEEDS: Final = "a comparison needs Flo 0.18.0"
+NEEDS: Final = "a replica comparison needs Flo 0.18.0"
 EVERY_S: Final = 86_400.0
 AGAIN_S: Final = 3_600.0
 """After a comparison that has left a replica out, or a difference unresolved."""
@@ -81,7 +81,7 @@ class Participant:
     def _digest(self, asked: Range, tell: Tell) -> None:
         partition = self._groups.get(asked.partition)
         if partition is None:
-            tell(refused(Reason.SHARD_BUSY, "it has no replica yet"))
+            tell(refused(Reason.SHARD_BUSY, "the node has no replica of this partition yet"))
             return
         instance = self._instance_of(partition)
 
@@ -92,9 +92,9 @@ class Participant:
         if repair := self._repairs.progress_of(partition):
             done(no_digest(wire.REPAIRING, repair))
         elif partition.broken and partition.broken != INSTALLING:
-            done(no_digest(wire.UNCHECKED, f"it has stopped: {partition.broken}"))
+            done(no_digest(wire.UNCHECKED, f"the replica has stopped: {partition.broken}"))
         elif not partition.serves:
-            done(no_digest(LATE, "it is catching up"))
+            done(no_digest(LATE, "the replica is catching up"))
         else:
             self._digests.begin(partition, asked, done)
 
@@ -110,7 +110,7 @@ class Participant:
         self.due_at[number] = self._clock.monotonic() + pause_s
         is_own = partition is not None and verdict.replaced == partition.group.config.node_id
         if is_own and not self._replace(self._groups[number], verdict):
-            tell(refused(Reason.SHARD_BUSY, "it keeps its state"))
+            tell(refused(Reason.SHARD_BUSY, "the node declined to replace its replica"))
         else:
             tell((0,))
 

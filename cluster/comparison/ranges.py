@@ -82,7 +82,7 @@ def digest_steps(
         table = _TABLES[number]
         value = keyspace.get_row(txn, key) if table is Table.KV else txn.get(table, key)
         if value is None:
-            raise corrupt(table, key, "a scan finds this row, and a lookup does not")
+            raise corrupt(table, key, "a scan finds this row, but a lookup by key does not")
         digest.update(b"%d %d %d\n%b" % (number, len(key), len(value), key))
         digest.update(value)
         rows += 1
@@ -121,15 +121,15 @@ class RangeDigests:
         self, partition: Partition, asked: Range, done: Callable[[RangeDigest], None]
     ) -> None:
         if asked.partition in self._works:
-            self._end(asked.partition, no_digest(LATE, "another comparison has begun"))
+            self._end(asked.partition, no_digest(LATE, "another replica comparison has started"))
         replica = partition.replica
         if asked.entry > replica.applied_index:
             if partition.disk_full:
-                done(no_digest(UNCHECKED, "it is behind, and its disk is full"))
+                done(no_digest(UNCHECKED, "the replica is behind the leader, and its disk is full"))
                 return
             replica.pin_at(asked.entry)
         elif asked.entry < replica.applied_index or partition.is_changing:
-            done(no_digest(LATE, "it is busy with later entries"))
+            done(no_digest(LATE, "the replica is busy applying later log entries"))
             return
         else:
             partition.look(lambda _: replica.pin())
@@ -163,11 +163,13 @@ class RangeDigests:
     def _advance(self, work: _DigestJob, until: float) -> RangeDigest | None:
         replica, age_s = work.partition.replica, self._clock.monotonic() - work.began_at
         if work.partition.broken:  # Its store may be closed.
-            return no_digest(LATE, "it has stopped")
+            return no_digest(LATE, "the replica has stopped")
         if replica.pinned is None:
-            return no_digest(LATE, "it is behind the leader") if age_s > _CATCH_UP_S else None
+            return (
+                no_digest(LATE, "the replica is behind the leader") if age_s > _CATCH_UP_S else None
+            )
         if age_s > RANGE_S:
-            return no_digest(LATE, "it reads its state too slowly")
+            return no_digest(LATE, "the replica reads its state too slowly")
         try:
             if work.steps is None:
                 is_small = space_of(work.partition).state_bytes <= _SMALL_FILE_BYTES
@@ -179,7 +181,7 @@ class RangeDigests:
             return no_digest(DAMAGED, str(damage))
         except Exception as error:
             logger.exception("partition %d: cannot read its state", work.asked.partition)
-            return no_digest(UNCHECKED, f"it cannot read its state: {error!r}")
+            return no_digest(UNCHECKED, f"the replica cannot read its state: {error!r}")
         return result
 
     def _end(self, number: int, result: RangeDigest) -> None:

@@ -83,7 +83,7 @@ class Comparisons:
                 _answer(job)
             is_unasked = now >= job.asked_at + UNASKED_S
             if not comparison.is_running if comparison.is_background else is_unasked:
-                comparison.cancel(b"nobody has asked for it")
+                comparison.cancel(b"no client is waiting for the comparison's result")
                 del self._jobs[number]
         if now >= self._look_at:
             self._look_at = now + _LOOK_EVERY_S
@@ -102,7 +102,7 @@ class Comparisons:
 
     def _begin(self, number: int, *, is_background: bool) -> _Job:
         if number in self._jobs:
-            self._jobs[number].comparison.cancel(b"another comparison has begun")
+            self._jobs[number].comparison.cancel(b"another replica comparison has started")
         serial, ended = self.participant.next_serial(), partial(self._ended, number)
         comparison = Comparison(
             self._groups[number], self._calls, serial, ended, is_background=is_background

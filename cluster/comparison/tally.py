@@ -89,12 +89,12 @@ class DigestTally:
     def _obstacle(self, node: NodeId) -> bytes:
         """A checksum proves damage; a difference needs a majority."""
         if self._is_undecided:
-            return b"no majority agrees"
+            return b"no majority of replicas has the same data"
         if not self.agreeing:
-            return b"no intact replica answers"
+            return b"no intact replica responds"
         releases = {self.releases.get(each) for each in (node, *self.agreeing)}
         if len(releases) > 1 and node in self.having(DIFFERS):
-            return b"they run different releases"
+            return b"the nodes run different releases"
         return b""
 
     @property

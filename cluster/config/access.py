@@ -58,13 +58,13 @@ def check_plain_listen(plain: Address | None, tls: object, taken: Mapping[str, i
         return
     if tls is None:
         raise ConfigError(
-            "plain_listen is a second address for a node with [tls]; without [tls], listen itself"
-            " is plain: leave plain_listen out, or name a certificate and its key",
+            "plain_listen is a second address for a node with [tls]; without [tls], listen is "
+            "already unencrypted: remove plain_listen, or configure a certificate and its key",
             "plain_listen",
         )
     for name, port in taken.items():
         if port and port == plain.port:
-            problem = f"plain_listen and {name} both have port {port}: they need a port each"
+            problem = f"plain_listen and {name} both have port {port}: use different ports"
             raise ConfigError(problem, "plain_listen", name)
 
 
@@ -74,7 +74,7 @@ def trusted_networks_of(given: Iterable[str | TrustedNetwork] | str) -> tuple[Tr
     entries = [each for each in given.split(",") if each.strip()] if type(given) is str else given
     found = tuple(each if isinstance(each, TrustedNetwork) else _network(each) for each in entries)
     if len(found) > NETWORKS_MAX:
-        problem = f"trusted_networks has {len(found)} entries: at most {NETWORKS_MAX}"
+        problem = f"trusted_networks has {len(found)} entries: at most {NETWORKS_MAX} are allowed"
         raise ConfigError(problem, "trusted_networks")
     return found
 
@@ -84,17 +84,21 @@ def _network(entry: object) -> TrustedNetwork:
     scope = words[2].encode(errors="replace") if len(words) == 3 else b""
     if len(words) not in (2, 3) or words[1] not in RIGHTS:
         problem = (
-            "give a network, then read, write or admin, and perhaps a namespace, as"
-            ' "10.1.0.0/16 write shop"'
+            "expected a network, then read, write or admin, and an optional namespace, for "
+            'example "10.1.0.0/16 write shop"'
         )
     elif len(scope) > NAMESPACE_BYTES_MAX or scope == ENGINE:
-        problem = f"name a namespace of your own, of at most {NAMESPACE_BYTES_MAX} bytes"
+        problem = (
+            f"the namespace must not be reserved, and must have at most {NAMESPACE_BYTES_MAX} bytes"
+        )
     else:
         try:
             return TrustedNetwork(ip_network(words[0]), RIGHTS[words[1]], scope)
         except ValueError as error:
-            problem = f"{error}; write a network as 10.1.0.0/16"
-    raise ConfigError(f"trusted_networks has {entry!r}: {problem}", "trusted_networks")
+            problem = f"{error}; use CIDR notation, for example 10.1.0.0/16"
+    raise ConfigError(
+        f"trusted_networks has the invalid entry {entry!r}: {problem}", "trusted_networks"
+    )
 
 
 def check_access(access: object, *, is_open: bool, secret: bytes | None) -> None:
@@ -103,13 +107,13 @@ def check_access(access: object, *, is_open: bool, secret: bytes | None) -> None
         raise ConfigError(f'access must be "optional" or "required", not {access!r}', "access")
     if access == "required" and not secret:
         raise ConfigError(
-            'access = "required" needs the cluster\'s secret, with which the first key is made:'
-            " name its file with secret_file (--secret-file)",
+            'access = "required" needs the cluster secret, which authorizes creating the first '
+            "API key: set secret_file (--secret-file)",
             "access",
         )
     if access == "required" and is_open:
         raise ConfigError(
-            'open (--open) contradicts access = "required": leave one of them out',
+            'open (--open) contradicts access = "required": remove one of them',
             "is_open",
             "access",
         )

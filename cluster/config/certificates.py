@@ -79,8 +79,8 @@ class Certificates:
             self._in_force = _load(tls, _content(tls))
         except _UnusableError as error:
             raise StartError(
-                f"{error}.\nCorrect the file, or its name in [tls];"
-                " see docs/operate/security.md#tls"
+                f"{error}.\nCorrect the file, or its path in [tls]; see "
+                "docs/operate/security.md#tls"
             ) from error
         self._following = _ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
         self._following.follow(self._in_force.context)
@@ -109,7 +109,7 @@ class Certificates:
             return
         if self._reader is not None and self._reader.is_alive():
             if now - self._looked_at >= _HANGS_S:
-                self.problem = f"reading {self._tls.certificate} or its key does not end"
+                self.problem = f"reading {self._tls.certificate} or its key timed out"
             return
         self._looked_at = now
         problem = self._take(self._found)
@@ -137,7 +137,8 @@ class Certificates:
         self._in_force = found
         self._following.follow(found.context)
         logger.info(
-            "the files of [tls] have changed: new connections get the certificate, valid until %s",
+            "the TLS files have changed: new connections use the reloaded certificate, valid "
+            "until %s",
             _shown(found.ends_ms),
         )
         return ""
@@ -184,29 +185,33 @@ def _load(tls: TlsConfig, content: tuple[bytes, ...]) -> _LoadedCertificate:
         try:
             context.load_verify_locations(tls.client_ca)
         except OSError as error:
-            raise _UnusableError(f"{tls.client_ca} holds no certificate in PEM form") from error
+            raise _UnusableError(
+                f"{tls.client_ca} contains no certificate in PEM format"
+            ) from error
     # OpenSSL has read the files by their names.
     if _content(tls) != content:
-        raise _UnusableError(f"the files beside {tls.certificate} changed while they were read")
+        raise _UnusableError(f"{tls.certificate} or another TLS file changed while being read")
     return _LoadedCertificate(content, context, begins_ms, ends_ms)
 
 
 def _load_chain(context: ssl.SSLContext, tls: TlsConfig) -> None:
     def refuse_password() -> bytes:
         # Without this OpenSSL asks on the terminal.
-        raise _UnusableError(f"the key in {tls.key} has a password, which a node cannot enter")
+        raise _UnusableError(
+            f"the key in {tls.key} has a password, which is not supported: use an unencrypted key"
+        )
 
     try:
         context.load_cert_chain(tls.certificate, tls.key, refuse_password)
     except OSError as error:
         reason = getattr(error, "reason", None)
         if reason in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"):
-            problem = f"the key in {tls.key} is not that of the certificate in {tls.certificate}"
+            problem = f"the key in {tls.key} does not match the certificate in {tls.certificate}"
         elif reason:
             words = reason.lower().replace("_", " ")
             problem = f"OpenSSL refuses {tls.certificate} with {tls.key}: {words}"
         else:
-            problem = f"{tls.key} holds no private key in PEM form"
+            problem = f"{tls.key} contains no private key in PEM format"
         raise _UnusableError(problem) from error
 
 
@@ -219,7 +224,7 @@ def _validity(path: Path, content: bytes) -> tuple[int, int]:
         begins, ends = own.not_valid_before_utc, own.not_valid_after_utc
     except (ValueError, x509.InvalidVersion) as error:
         raise _UnusableError(
-            f"{path} holds no certificate in PEM form, or a damaged one"
+            f"{path} contains no certificate in PEM format, or a damaged one"
         ) from error
     return int(begins.timestamp()) * 1000, int(ends.timestamp()) * 1000
 

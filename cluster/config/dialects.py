@@ -27,18 +27,25 @@ def listeners_of(given: Iterable[str | DialectListener] | str) -> tuple[DialectL
     entries = [each for each in given.split(",") if each.strip()] if type(given) is str else given
     found = tuple(each if isinstance(each, DialectListener) else _entry(each) for each in entries)
     if len(found) > LISTENERS_MAX:
-        raise ConfigError(f"{_SETTING} has {len(found)} entries: at most {LISTENERS_MAX}", _SETTING)
+        raise ConfigError(
+            f"{_SETTING} has {len(found)} entries: at most {LISTENERS_MAX} are allowed", _SETTING
+        )
     return found
 
 
 def _entry(entry: object) -> DialectListener:
     words = entry.split() if isinstance(entry, str) else []
     if len(words) < 2 or words[2:] not in ([], ["plain"]):
-        problem = 'give a dialect, an address and perhaps plain, as "flo-js 127.0.0.1:9010"'
+        problem = (
+            'expected a dialect, an address and optionally "plain", for example "flo-js '
+            '127.0.0.1:9010"'
+        )
     elif words[0] not in DIALECTS:
-        problem = f"the dialects are {', '.join(DIALECTS)}; other SDKs connect to listen"
+        problem = (
+            f"the dialects are {', '.join(DIALECTS)}; other SDKs use the main address (listen)"
+        )
     elif not (address := address_of(_SETTING, words[1])).port:
-        problem = "clients need the real port, so give one other than 0"
+        problem = "port 0 is not allowed: clients need a fixed port"
     else:
         return DialectListener(words[0], address, len(words) == 3)
     raise ConfigError(f"{_SETTING} has {entry!r}: {problem}", _SETTING)
@@ -52,9 +59,14 @@ def check_listeners(
     for each in listeners:
         port = each.address.port
         if port in users:
-            problem = f"{_SETTING} has port {port}, which {users[port]} already uses: give another"
+            problem = (
+                f"{_SETTING} has port {port}, which {users[port]} already uses: choose another port"
+            )
             raise ConfigError(problem, *dict.fromkeys((_SETTING, users[port])))
         users[port] = _SETTING
         if each.is_plain and not has_tls:
-            problem = f"without [tls], {each.address} of {_SETTING} is plain: leave that word out"
+            problem = (
+                f"without [tls], {each.address} of {_SETTING} is already unencrypted: remove the "
+                "word 'plain'"
+            )
             raise ConfigError(problem, _SETTING)

@@ -53,7 +53,7 @@ def ironflow_port_of(
     if type(given) is not int or not 0 <= given <= 65_535:
         problem = f"must be 0 to 65535, not {given!r}"
     elif given and given in (listen.port, peer.port):
-        problem = f"{given} is also that of listen or peer_listen: they need a port each"
+        problem = f"{given} is also the port of listen or peer_listen: use different ports"
     else:
         return given
     raise ConfigError(f"ironflow_port {problem}", "ironflow_port")

@@ -91,14 +91,15 @@ class Limits:
         self.check_order("batch_bytes_max", "partition_bytes_max")
         entry, frame = WalConfig().entry_bytes_max // 2, DEFAULT_FRAME_BYTES_MAX // 2
         for name, value, most, holder in (
-            ("value_bytes_max", self.value_bytes_max, entry, "an entry of the log"),
-            ("batch_bytes_max", self.batch_bytes_max, entry, "an entry of the log"),
+            ("value_bytes_max", self.value_bytes_max, entry, "a log entry"),
+            ("batch_bytes_max", self.batch_bytes_max, entry, "a log entry"),
             ("answer_bytes_max", self.answer_bytes_max, frame, "a frame between nodes"),
             ("scan_page_bytes_max", self.scan_page_bytes_max, frame, "a frame between nodes"),
         ):
             if value > most:
                 raise ConfigError(
-                    f"{name} ({value}) must not exceed {most}, half of what {holder} holds", name
+                    f"{name} ({value}) must not exceed {most}, half the maximum size of {holder}",
+                    name,
                 )
 
     @property

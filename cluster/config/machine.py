@@ -66,15 +66,15 @@ def check_machine(config: NodeConfig, numbers: Sequence[int]) -> None:
     own, last = config.own.address, max(numbers)
     if is_every_interface(own.host):
         raise ConfigError(
-            f"with several processes, members must dial each other, and {own} means every"
-            f" interface: give --peer-listen this machine's address, as HOST:{own.port}",
+            f"with several processes, members must connect to each other, but {own} means every "
+            f"interface: set --peer-listen to this machine's address, for example HOST:{own.port}",
             "processes",
             "peer_listen",
         )
     if config.secret is None and not is_this_machine(own.host):
         raise ConfigError(
-            f"with several processes, members join at {own}, which needs the cluster's secret:"
-            " give --secret-file",
+            f"with several processes, members join at {own}, which needs the cluster secret: pass "
+            "--secret-file",
             "processes",
             "secret_file",
         )
@@ -83,8 +83,8 @@ def check_machine(config: NodeConfig, numbers: Sequence[int]) -> None:
     for setting, address, more in ranges[: 3 if config.advertise is None else 4]:
         if not 0 < address.port <= _PORT_MAX - more:
             raise ConfigError(
-                f"with several processes, {address} is followed by {more} ports of members: give a"
-                f" port from 1 to {_PORT_MAX - more}",
+                f"with several processes, members use the {more} ports after {address}: choose a "
+                f"port from 1 to {_PORT_MAX - more}",
                 "processes",
                 setting,
             )
@@ -101,9 +101,9 @@ def _check_ranges(config: NodeConfig, numbers: Sequence[int]) -> None:
             if port in users:
                 last = max(numbers)
                 raise ConfigError(
-                    f"member {number} needs port {port} for {callers}, but {users[port][1]} has it:"
-                    f" leave {last + 1} ports free above that of --listen, and {last} above the"
-                    " peer port",
+                    f"member {number} needs port {port} for {callers}, but {users[port][1]} uses "
+                    f"it: leave {last + 1} ports free above the --listen port, and {last} above "
+                    "the peer port",
                     "processes",
                     setting,
                     users[port][0],

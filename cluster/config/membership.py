@@ -51,7 +51,7 @@ def place_of(
         own_id = (0 if asked else 1) if node_id is None else node_id
         peer = peer or _default_peer_listen(listen)
         if asked and not peer.port:
-            message = f"peer_listen {peer} has port 0: other nodes need the real port"
+            message = f"peer_listen {peer} has port 0: other nodes need a fixed port"
             raise ConfigError(message, "peer_listen")
         return MembershipSettings(own_id, peer, (Member(own_id, peer, ""),), asked)
     if node_id is None:
@@ -106,7 +106,10 @@ def check_member(machine: str, member: int, member_count: int) -> None:
     if not 0 <= member < MEMBER_COUNT_MAX:
         raise ConfigError(f"member must be 0 to {MEMBER_COUNT_MAX - 1}, not {member}", "member")
     if not machine and (member or member_count > 1):
-        message = "several members need a machine: give all of them the same name"
+        message = (
+            "several members need a machine name: set machine to the same value for all members "
+            "on this machine"
+        )
         raise ConfigError(message, "machine")
 
 
@@ -128,12 +131,14 @@ def _join(given: Iterable[Address | str] | str) -> tuple[Address, ...]:
     elif given:
         entries.extend([part.strip() for part in given.split(",")])
     if len(entries) > JOIN_ADDRESSES_MAX:
-        message = f"join has {len(entries)} addresses: give at most {JOIN_ADDRESSES_MAX}"
+        message = f"join has {len(entries)} addresses: at most {JOIN_ADDRESSES_MAX} are allowed"
         raise ConfigError(message, "join")
     found = [address_of("join", each) for each in entries]
     for address in found:
         if not address.port or is_every_interface(address.host):
-            message = f"join {address} is no address of a node: give its host and its peer port"
+            message = (
+                f"join {address} is not a valid node address: use the node's host and peer port"
+            )
             raise ConfigError(message, "join")
     return tuple(dict.fromkeys(found))
 

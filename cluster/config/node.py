@@ -229,13 +229,13 @@ class NodeConfig:
         check_listeners(self.dialect_listen, ports, has_tls=self.tls is not None)
         if self.listen == self.peer_listen and self.listen.port:
             raise ConfigError(
-                f"listen and peer_listen are both {self.listen}: they need a port each",
+                f"listen and peer_listen are both {self.listen}: use different ports",
                 "listen",
                 "peer_listen",
             )
         if self.advertise is not None and self.advertise.port == 0:
             raise ConfigError(
-                f"advertise {self.advertise} has port 0: clients need the real port", "advertise"
+                f"advertise {self.advertise} has port 0: clients need a fixed port", "advertise"
             )
         if self.v1_append not in ("raw", "auto"):
             raise ConfigError(
@@ -280,7 +280,7 @@ class NodeConfig:
                 "members",
             )
         if self.member and not self.join:
-            message = f"member {self.member} needs join: give it the peer address of member 0"
+            message = f"member {self.member} needs join: set it to the peer address of member 0"
             raise ConfigError(message, "member", "join")
         if not 1 <= self.partition_count <= PARTITIONS_MAX:
             raise ConfigError(
@@ -372,15 +372,20 @@ def _databases(given: object) -> tuple[tuple[int, str], ...]:
     pairs = given.items() if isinstance(given, Mapping) else given
     for pair in pairs if isinstance(pairs, Iterable) else [pairs]:
         if not isinstance(pair, (tuple, list)) or len(pair) != 2:
-            problem = f'must map numbers to namespaces, as {{5: "cache"}}, not {given!r}'
+            problem = (
+                f'must map database numbers to namespaces, for example {{5: "cache"}}, not '
+                f"{given!r}"
+            )
         elif type(pair[0]) is not int or not 0 <= pair[0] <= _DATABASE_MAX:
-            problem = f"names the database {pair[0]!r}: give a number from 0 to {_DATABASE_MAX}"
+            problem = (
+                f"has the invalid database {pair[0]!r}: use a number from 0 to {_DATABASE_MAX}"
+            )
         elif pair[0] in found:
-            problem = f"names the database {pair[0]} twice: give it one namespace"
+            problem = f"lists the database {pair[0]} twice: map it to one namespace"
         elif not _is_namespace(pair[1]):
             problem = (
-                f"names the namespace {pair[1]!r}: give 1 to {NAMESPACE_BYTES_MAX} bytes of"
-                " printable text"
+                f"has the invalid namespace {pair[1]!r}: use 1 to {NAMESPACE_BYTES_MAX} bytes of "
+                "printable text"
             )
         else:
             found[pair[0]] = pair[1]

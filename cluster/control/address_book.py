@@ -55,7 +55,11 @@ class AddressBook:
         try:
             write_sealed(self._path, content, sync_file)
         except DataDirectoryError as error:
-            logger.warning("the next start will not know where nodes have moved: %s", error)
+            logger.warning(
+                "cannot save the peers' new addresses, so the next start will use outdated ones: "
+                "%s",
+                error,
+            )
 
     def _is_known(self, node: int, addresses: tuple[Address, ...]) -> bool:
         record = self._topology.document.nodes.get(node)
@@ -67,7 +71,11 @@ class AddressBook:
         try:
             content = read_sealed(self._path) if self._path.exists() else {}
         except DataDirectoryError:
-            logger.warning("%s is unreadable: nodes that have moved must dial this one", self._path)
+            logger.warning(
+                "%s is unreadable: peers whose address has changed are unreachable until they "
+                "connect to this node",
+                self._path,
+            )
             return {}
         rows = cast("dict[str, list[str]]", content)
         return {int(node): tuple([parse_address(each) for each in rows[node]]) for node in rows}

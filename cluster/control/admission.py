@@ -50,15 +50,16 @@ def admit(
     if identity.level < directory.level:
         return PeerRefusal(
             RefusalCode.PROTOCOL_VERSION,
-            f"node {node_id} knows levels up to {identity.level}, the cluster is at level"
-            f" {directory.level}: start node {node_id} with Flo {release_of(directory.level)} or"
-            " newer",
+            f"node {node_id} supports levels up to {identity.level}, but the cluster is at level "
+            f"{directory.level}: start node {node_id} with Flo {release_of(directory.level)} or "
+            "newer",
         )
     if identity.level <= FIRST:
         return PeerRefusal(
             RefusalCode.PROTOCOL_VERSION,
-            f"node {node_id} runs Flo {release_of(FIRST)}, which works with no other release: stop"
-            f" all nodes, then start them with Flo {release_of(NEWEST)}, as node {own_id} has it",
+            f"node {node_id} runs Flo {release_of(FIRST)}, which does not support rolling "
+            f"upgrades: stop all nodes, then start them with Flo {release_of(NEWEST)}, which node "
+            f"{own_id} runs",
         )
     if node_id == own_id:
         return PeerRefusal(
@@ -77,7 +78,9 @@ def _remember(directory: DataDirectory, identity: Identity) -> PeerRefusal | Non
     node_id, own_id = identity.node_id, directory.node_id
     if (identity.is_new or identity.is_untried) and not directory.is_founder:
         # This node cannot know the first incarnation, but the founding is long over.
-        message = f"node {node_id} has an empty data directory, and the cluster exists"
+        message = (
+            f"node {node_id} has an empty data directory, but the cluster is already bootstrapped"
+        )
         return PeerRefusal(RefusalCode.INCARNATION, message)
     # Two new directories found a cluster. But if one replaces a lost disk, the cluster exists
     # already, and may have another id than both.
@@ -93,5 +96,7 @@ def _remember(directory: DataDirectory, identity: Identity) -> PeerRefusal | Non
     except IncarnationMismatch as mismatch:
         return PeerRefusal(RefusalCode.INCARNATION, str(mismatch))
     except DataDirectoryError as error:
-        return PeerRefusal(RefusalCode.NOT_READY, f"node {own_id} cannot remember peers: {error}")
+        return PeerRefusal(
+            RefusalCode.NOT_READY, f"node {own_id} cannot save its peers' identities: {error}"
+        )
     return None

@@ -115,9 +115,9 @@ def check_founding(stored: BootstrapConfig, given: BootstrapParameters, director
     for field, stored_value, given_value in pairs:
         if given_value is not None and given_value != stored_value:
             raise FoundingMismatch(
-                f"{field} differs: {directory} was bootstrapped with {stored_value}, this start "
-                f"gives {given_value}. Only addresses and zones may change here: start with the "
-                "stored value. `flo node --join` adds a node, and `flo cluster set` changes "
+                f"{field} differs: {directory} was bootstrapped with {stored_value}, but the node "
+                f"was started with {given_value}. Only addresses and zones may change: start with "
+                "the stored value. `flo node --join` adds a node, and `flo cluster set` changes "
                 "replication"
             )
 

@@ -40,12 +40,12 @@ def join(
     _check_zone(record.zone)
     if len(document.nodes) >= NODES_MAX:
         raise ChangeRefused(
-            f"the cluster has {len(document.nodes)} nodes, and the limit is {NODES_MAX}:"
-            " run `flo cluster remove` for one first"
+            f"the cluster has {len(document.nodes)} nodes, and the limit is {NODES_MAX}: first "
+            "remove a node with `flo cluster remove`"
         )
     if document.next_id > NODE_ID_MAX:
         raise ChangeRefused(
-            f"all node ids up to {NODE_ID_MAX} are used: make a new cluster with `flo restore`"
+            f"all node ids up to {NODE_ID_MAX} are used: create a new cluster with `flo restore`"
         )
     node_id = document.next_id
     after = _with(document, node_id, record)._replace(next_id=node_id + 1)
@@ -140,8 +140,8 @@ def set_machine(document: MembershipDocument, node_id: int, machine: str) -> Mem
     for node, record in document.nodes.items():
         if record.machine == machine and node not in siblings:
             raise ChangeRefused(
-                f"node {node} is on another machine with the name {machine} of node {node_id}:"
-                " start that machine at its present address, or remove it"
+                f"node {node} is on another machine than node {node_id}, but both machines are "
+                f"named {machine}: start that machine at its current address, or remove it"
             )
     for node in siblings:
         document = _with(document, node, _record(document, node)._replace(machine=machine))

@@ -252,9 +252,9 @@ class DataDirectory:
         elif known["incarnation"] != incarnation:
             raise IncarnationMismatch(
                 f"node {node_id} came back with an empty or different data directory (known "
-                f"incarnation {known['incarnation'][:8]}, now {incarnation[:8]}); it has lost what "
-                "it voted for and acknowledged. Start it with its former data directory, or with "
-                "an empty one: it then gets new copies from the others"
+                f"incarnation {known['incarnation'][:8]}, now {incarnation[:8]}); it has lost its "
+                "votes and acknowledged writes. Start it with its previous data directory, or "
+                "with an empty one: it then copies its replicas from the other nodes"
             )
         else:
             record = known.copy()
@@ -363,8 +363,8 @@ class DataDirectory:
         stored_id = cast("int", content["node_id"])
         if stored_id != self.node_id:
             raise FoundingMismatch(
-                f"node id differs: {self.path} belongs to node {stored_id}, this start is node "
-                f"{self.node_id}. Give each node its own data directory"
+                f"node id differs: {self.path} belongs to node {stored_id}, but this node was "
+                f"started as node {self.node_id}. Give each node its own data directory"
             )
         self.incarnation = cast("str", content["incarnation"])
         self.level = cast("int", content.get("level", FIRST))

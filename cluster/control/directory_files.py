@@ -171,8 +171,8 @@ def check_empty(path: Path) -> None:
     foreign = sorted(names - _HARMLESS)
     if foreign:
         raise DataDirectoryError(
-            f"{path} has no {FOUNDING_FILE} but holds {', '.join(foreign[:3])}: it is no "
-            "data directory, or a damaged one. Use an empty directory, or restore the file"
+            f"{path} has no {FOUNDING_FILE} but contains {', '.join(foreign[:3])}: it is not a "
+            "data directory, or is damaged. Use an empty directory, or restore the file"
         )
 
 

@@ -96,7 +96,7 @@ class ReplicaManager:
         try:
             self._directory.succeed()
         except DataDirectoryError as error:
-            logger.error("this node cannot take the place of its lost data yet: %s", error)
+            logger.error("this node cannot replace its lost replicas yet: %s", error)
             return True
         for partition in groups.values():
             partition.retire(DELETED)

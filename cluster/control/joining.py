@@ -45,7 +45,7 @@ def applicant_of(message: list[object]) -> JoinRequest:
                 check_zone(zone)
             return _on_machine(JoinRequest(node_id, parse_address(address), zone), message[4:])
         case _:
-            raise ValueError("a node that has not joined can only ask to join")
+            raise ValueError("a node that is not a cluster member can only send a join request")
 
 
 def _on_machine(applicant: JoinRequest, rest: list[object]) -> JoinRequest:

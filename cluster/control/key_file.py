@@ -28,7 +28,10 @@ def load_keys(directory: Path) -> KeyTable:
     try:
         return table_of_json(read_sealed(path))
     except DataDirectoryError:
-        logger.error("%s is unreadable: no key is valid until the log has restored it", path)
+        logger.error(
+            "%s is unreadable: all API keys are rejected until the file is restored from the log",
+            path,
+        )
         return KeyTable(is_closed=True)
 
 

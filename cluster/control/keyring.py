@@ -168,8 +168,9 @@ def _read(path: Path) -> list[bytes]:
         return [bytes.fromhex(key) for key in cast("list[str]", read_sealed(path)["keys"])]
     except DataDirectoryError as error:
         raise DataDirectoryError(
-            f"{path} is damaged or cannot be read: copy it from another node, or delete it. If the"
-            " cluster's secret has changed, it may have the only key to the secrets of functions"
+            f"{path} is damaged or cannot be read: copy it from another node, or delete it. If "
+            "the cluster secret has changed, this file may hold the only key that decrypts "
+            "function secrets"
         ) from error
 
 

@@ -32,8 +32,8 @@ class NodeIdGuard:
         how = "is running" if free_at == inf else f"ran less than {self._wait_s:g} s ago"
         return PeerRefusal(
             RefusalCode.NOT_READY,
-            f"node {identity.node_id} {how} with another data directory: this one takes its place"
-            f" when that has been away for {self._wait_s:g} s",
+            f"node {identity.node_id} {how} with another data directory: the new process can "
+            f"replace the old one once that has been unreachable for {self._wait_s:g} s",
         )
 
     def connected(self, identity: Identity) -> None:

@@ -82,20 +82,22 @@ def notes(
     if after.level > max(before.level, scene.level):
         release = release_of(after.level)
         found.append(
-            f"the cluster goes to level {after.level}: no release before {release} can"
-            " open its data afterwards"
+            f"the cluster is upgraded to level {after.level}: no release before {release} can "
+            "open its data afterwards"
         )
         if away:
-            found.append(f"{_named('node', away)} must have Flo {release} or later to come back")
+            found.append(f"{_named('node', away)} must run Flo {release} or later to rejoin")
     is_too_late = before.level > scene.level
     if order.kind == wire.HOLD and (is_too_late or scene.level >= scene.newest_level):
         level = max(before.level, scene.level)
-        found.append(f"level {level} is decided already: the hold is for the next upgrade")
+        found.append(
+            f"the upgrade to level {level} is already decided: the hold applies to the next upgrade"
+        )
     spared = [node for node in away if after.nodes[node].state == ACTIVE]
     if spared and (after.plan != before.plan or order.kind == wire.REBALANCE):
         found.append(
-            f"the plan gives {_named('node', spared)} nothing that connected nodes can take:"
-            " run `flo cluster rebalance` when all nodes are back"
+            "replica placement prefers connected nodes over the unreachable "
+            f"{_named('node', spared)}: run `flo cluster rebalance` when all nodes are back"
         )
     return found
 
@@ -108,8 +110,8 @@ def _notes_on_voters(
     found: list[str] = []
     if voting < count and (count != len(old.nodes) or order.replication):
         found.append(
-            f"of the {count} replicas of each partition, one only keeps a copy and does not vote,"
-            " as the number of voters is odd"
+            f"one of the {count} replicas of each partition does not vote, so that the number of "
+            "voters is odd"
         )
     if voting == 1 and old.voter_count > 1:
         found.append(
@@ -128,8 +130,8 @@ def _notes_on_voters(
         wire.REMOVE_MACHINE,
     ):
         found.append(
-            f"all {count} replicas of each partition keep voting, as they have since bootstrap;"
-            f" with replication={count + 1} it would bear the loss of one node more"
+            f"all {count} replicas of each partition keep voting, as they have since bootstrap; "
+            f"replication={count + 1} would tolerate one more node failure"
         )
     return found
 
@@ -144,14 +146,14 @@ def _upgrade(
     old = [at for at in document.nodes if at in running and scene.known_levels.get(at, 0) < level]
     if old:
         raise ChangeRefused(
-            f"level {level} is not known to {_named('node', old)}: start Flo {release_of(level)}"
-            " there first"
+            f"level {level} is not supported by {_named('node', old)}: start Flo "
+            f"{release_of(level)} there first"
         )
     away = scene.away(document)
     if away and not is_forced:
         raise ChangeRefused(
-            f"there is no connection to {_named('node', away)}: start Flo {release_of(level)} there"
-            " first, or pass over nodes that are away with `flo cluster upgrade --now --force`"
+            f"there is no connection to {_named('node', away)}: start Flo {release_of(level)} "
+            "there first, or skip unreachable nodes with `flo cluster upgrade --now --force`"
         )
     return document._replace(level=level, is_held=False)
 
@@ -170,7 +172,7 @@ def _check_heirs(
         return
     others = sorted({node for number in stuck for node in after.plan[number].voters} - set(drained))
     units = "machines" if any(each.machine for each in after.nodes.values()) else "nodes"
-    remedy = f"give the cluster three {units} and `flo cluster set replication=3` first"
+    remedy = f"first grow the cluster to three {units} and run `flo cluster set replication=3`"
     if others:
         remedy = f"first start {_named('node', others)}, or end a drain with `--undo`"
     raise ChangeRefused(f"no other node could lead {_partitions(stuck)}: {remedy}")
@@ -195,8 +197,9 @@ def _check_present(numbers: list[int], scene: ClusterView, away: Collection[int]
     if stopped:
         missing = sorted({at for number in stopped for at in scene.voters[number] if at in away})
         raise ChangeRefused(
-            f"there is no majority in {_partitions(stopped)}, which this change needs: first start"
-            f" {_named('node', missing)}. If the data there is lost, `flo doctor` tells what to do"
+            f"there is no majority in {_partitions(stopped)}, which this change needs: first "
+            f"start {_named('node', missing)}. If the data there is lost, run `flo doctor` for "
+            "recovery steps"
         )
 
 

@@ -29,8 +29,8 @@ def effective_replication(requested: int | None, node_count: int) -> int:
         raise PlacementError(f"replication {requested} is too small: it must be at least 1")
     if requested > node_count:
         raise PlacementError(
-            f"replication {requested} needs {requested} nodes, the cluster has {node_count}: "
-            f"name more nodes or ask for replication {node_count} or less"
+            f"replication {requested} needs {requested} nodes, the cluster has {node_count}: add "
+            f"nodes, or set replication to {node_count} or less"
         )
     return requested
 

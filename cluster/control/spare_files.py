@@ -32,7 +32,7 @@ def update_spare(directory: Path, name: str) -> None:
         if path.exists() and not (spare.exists() and spare.read_bytes() == path.read_bytes()):
             copy_sealed(path, spare, sync_file)
     except (OSError, DataDirectoryError) as error:
-        logger.warning("%s has no spare copy: %s", path, error)
+        logger.warning("cannot write a spare copy of %s: %s", path, error)
         with suppress(OSError):
             spare.unlink()
 

@@ -172,18 +172,22 @@ class Upgrade:
             for node in self.node_ids
             if level not in self._since(node) or node not in self._connected
         ]
-        return f"it has to run on node {' and node '.join(lacking)} as well" if lacking else None
+        return (
+            f"that release has to run on node {' and node '.join(lacking)} as well"
+            if lacking
+            else None
+        )
 
     def _when(self, level: Level) -> str:
         if level.number <= self._bootstrap_level():
-            return "in a moment, as the cluster is new"
+            return "in a moment, when the new cluster has finished starting"
         where = self._where_unknown(level.number)
         if where is not None:
             return where
         if self.is_held and self.wanted < level.number:
-            return "it is held until `flo cluster upgrade --now` or `--resume`"
+            return "the upgrade is held until `flo cluster upgrade --now` or `--resume`"
         seconds = max(0, round(self._due(level.number) - self._clock.monotonic()))
-        return f"in {seconds} s, until when the former release can be started again"
+        return f"in {seconds} s; until then you can roll back to the previous release"
 
     # --- partitions led by this node ---
 
@@ -218,8 +222,12 @@ class Upgrade:
             group.propose(encode_level(*level[:2], founds=founds), LEVEL_KIND)
         except (DataDirectoryError, LogFullError) as error:
             self._not_before = now + _AGAIN_S
-            why = str(error) or "its log has no space"
-            logger.warning("partition %d keeps its level for now: %s", partition.partition_id, why)
+            why = str(error) or "there is no disk space for the log"
+            logger.warning(
+                "partition %d cannot be upgraded to the next level yet: %s",
+                partition.partition_id,
+                why,
+            )
             return
         self._proposed[partition.partition_id] = proposal
         logger.debug("partition %d is raised to level %d", partition.partition_id, level.number)

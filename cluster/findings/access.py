@@ -6,7 +6,7 @@ from cluster.findings.cluster_view import ClusterView
 from cluster.findings.rows import Problem, dropping, listed
 
 ENDING_DAYS = 14
-_RENEW = "the node takes them up without a restart"
+_RENEW = "the node reloads the files without a restart"
 
 
 def open_to_network(known: ClusterView) -> list[Problem]:
@@ -17,13 +17,13 @@ def open_to_network(known: ClusterView) -> list[Problem]:
             continue
         where = f"node {each.node} listens on {address}"
         if network:
-            sentence = f"{where}, and trusts {network}: no address needs a key"
+            sentence = f"{where}, and trusts {network}: any client can connect without an API key"
             advice = f"list only your own networks in trusted_networks of node {each.node}"
         else:
-            sentence = f"{where} and needs no key: its clients may read and delete everything"
+            sentence = f"{where} and needs no API key: any client may read and delete everything"
             advice = (
-                "make a key with `flo key create`, or, if the network is private, start with"
-                " `flo node --open`"
+                "create an API key with `flo key create`, or, if the network is private, start "
+                "with `flo node --open`"
             )
         found.append(Problem(sentence, advice, (each.node,)))
     return found
@@ -32,9 +32,9 @@ def open_to_network(known: ClusterView) -> list[Problem]:
 def keys_in_clear(known: ClusterView) -> list[Problem]:
     return [
         Problem(
-            f"node {each.node} requires keys and has no [tls]: keys travel in the clear",
-            f"name a certificate and its key in [tls] of node {each.node}, restart it, and let"
-            " clients connect over TLS (docs/operate/security.md#tls)",
+            f"node {each.node} requires API keys but has no [tls]: keys are sent unencrypted",
+            f"configure a certificate and its key in [tls] of node {each.node}, restart it, and "
+            "connect clients over TLS (docs/operate/security.md#tls)",
             (each.node,),
         )
         for each in known.nodes
@@ -46,8 +46,8 @@ def key_file_comment(known: ClusterView) -> list[Problem]:
     found: list[Problem] = []
     if nodes := tuple([each.node for each in known.nodes if each.vitals.legacy_key]):
         sentence = (
-            f"the --encryption-key-file of {listed('node', nodes)} begins with a comment, or is in"
-            " UTF-16: releases up to 0.12.0 have encrypted secrets with its first line as it is"
+            f"the --encryption-key-file of {listed('node', nodes)} begins with a comment, or is "
+            "in UTF-16: releases up to 0.12.0 used its raw first line as the encryption key"
         )
         advice = (
             "keep the line unchanged until all nodes are upgraded and those secrets are set again"
@@ -57,13 +57,13 @@ def key_file_comment(known: ClusterView) -> list[Problem]:
         found.append(Problem(sentence, advice, nodes))
     if nodes := tuple([each.node for each in known.nodes if each.vitals.legacy_secret]):
         sentence = (
-            f"the --secret-file of {listed('node', nodes)} has a comment, or is in UTF-16: for"
-            " releases up to 0.12.0 that is a part of the secret"
+            f"the --secret-file of {listed('node', nodes)} has a comment, or is in UTF-16: "
+            "releases up to 0.12.0 treat those bytes as part of the secret"
         )
         advice = (
-            "keep each line unchanged until all nodes are upgraded and the secrets of functions"
-            " from before are set again (`flo secret set`); then remove the comments, or convert"
-            " the file to UTF-8"
+            "keep each line unchanged until all nodes are upgraded and existing function secrets "
+            "are set again (`flo secret set`); then remove the comments, or convert the file to "
+            "UTF-8"
         )
         found.append(Problem(sentence, advice, nodes))
     return found
@@ -73,14 +73,17 @@ def keys_behind(known: ClusterView) -> list[Problem]:
     found: list[Problem] = []
     for each in known.nodes:
         if each.vitals.control_stopped:
-            sentence = f"node {each.node} learns no changes of API keys: their replica has stopped"
-            advice = f"the log of node {each.node} names the file, and the commands that help"
+            sentence = (
+                f"node {each.node} receives no API key changes: its control partition replica has "
+                "stopped"
+            )
+            advice = f"the log of node {each.node} names the file and the repair commands"
             entry = each.vitals.control_failed_at
             if entry >= 0:
                 sentence += f" at entry {entry}" if entry else " while storing entries"
                 advice = (
-                    f"see the log of node {each.node}, and restart it; if a majority of the nodes"
-                    f" stops there again, {dropping('control', entry)}"
+                    f"see the log of node {each.node}, and restart it; if a majority of the nodes "
+                    f"stops at the same entry again, {dropping('control', entry)}"
                 )
             found.append(Problem(sentence, advice, (each.node,)))
         elif each.vitals.lacks_keys:
@@ -96,7 +99,7 @@ def learns_keys(known: ClusterView) -> list[Problem]:
     return [
         Problem(
             f"node {each.node} is being repaired, and does not vote on changes of API keys yet",
-            "keep the other nodes running until it has caught up",
+            "keep the other nodes running until the repaired node has caught up",
             (each.node,),
         )
         for each in known.nodes
@@ -109,7 +112,7 @@ def ending(known: ClusterView) -> list[Problem]:
         Problem(
             f"the certificate of node {each.node} expires on"
             f" {_shown(each.vitals.certificate_ends_ms)}",
-            f"replace the files of [tls] of node {each.node} by then; {_RENEW}",
+            f"replace the TLS certificate files of node {each.node} by then; {_RENEW}",
             (each.node,),
         )
         for each in known.nodes
@@ -122,7 +125,7 @@ def ended(known: ClusterView) -> list[Problem]:
         Problem(
             f"the certificate of node {each.node} expired on"
             f" {_shown(each.vitals.certificate_ends_ms)}: clients refuse to connect",
-            f"replace the files of [tls] of node {each.node}; {_RENEW}",
+            f"replace the TLS certificate files of node {each.node}; {_RENEW}",
             (each.node,),
         )
         for each in known.nodes
@@ -133,7 +136,8 @@ def ended(known: ClusterView) -> list[Problem]:
 def unusable(known: ClusterView) -> list[Problem]:
     return [
         Problem(
-            f"node {each.node} keeps the former files of [tls]: {each.vitals.certificate_problem}",
+            f"node {each.node} cannot reload its TLS files, and still uses the previous ones: "
+            f"{each.vitals.certificate_problem}",
             f"correct the files before node {each.node} is restarted; {_RENEW}",
             (each.node,),
         )
@@ -146,4 +150,4 @@ def _shown(at_ms: int) -> str:
     try:
         return datetime.fromtimestamp(at_ms // 1000, UTC).strftime("%Y-%m-%d %H:%M UTC")
     except (OverflowError, OSError, ValueError):
-        return "an unknown day"
+        return "an unknown date"

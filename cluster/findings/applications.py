@@ -37,13 +37,14 @@ REQUEUE_MESSAGES: Final = (
     " `flo queue dlq purge QUEUE -n NAMESPACE`"
 )
 REQUEUE_RECORDS: Final = (
-    "`flo stream group dlq list STREAM GROUP -n NAMESPACE` lists them; fix the cause, then run"
-    " `flo stream group dlq requeue STREAM GROUP --all -n NAMESPACE`, or forget them with"
-    " `flo stream group dlq purge STREAM GROUP -n NAMESPACE`"
+    "`flo stream group dlq list STREAM GROUP -n NAMESPACE` lists them; fix the cause, then run "
+    "`flo stream group dlq requeue STREAM GROUP --all -n NAMESPACE`, or discard them with `flo "
+    "stream group dlq purge STREAM GROUP -n NAMESPACE`"
 )
 RUN_PROJECTION: Final = (
-    "`flo projection ls -n NAMESPACE` shows what stops it; start a worker whose code can apply its"
-    " next event, or remove it with `flo projection delete PROJECTION -n NAMESPACE`"
+    "`flo projection ls -n NAMESPACE` shows why the projection stopped; start a worker whose "
+    "code can apply its next event, or remove it with `flo projection delete PROJECTION -n "
+    "NAMESPACE`"
 )
 _PLACEHOLDER: Final = re.compile(r"\b(NAMESPACE|FUNCTION|QUEUE|STREAM|GROUP|PROJECTION)\b")
 

@@ -17,8 +17,8 @@ def late(known: ClusterView) -> list[Problem]:
         Problem(
             f"the last backup is {span(newest.last_cut_age_s)} old, and one is expected every"
             f" {every}",
-            "start `flo backup follow DIR` again, or run the scheduled `flo backup create DIR`; if"
-            " no more backups are wanted, say so with `flo backup forget`",
+            "start `flo backup follow DIR` again, or run the scheduled `flo backup create DIR`; "
+            "if no more backups are wanted, run `flo backup forget`",
         )
     ]
 

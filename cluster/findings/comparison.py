@@ -8,15 +8,18 @@ VERIFY = "start all nodes with the same release, and run `flo cluster verify`"
 
 def differing(known: ClusterView) -> list[Problem]:
     numbers = sorted({number for each in known.nodes for number in each.vitals.differing})
-    sentence = "the last comparison found replicas that differ or are damaged, and replaced none"
+    sentence = (
+        "the last replica comparison found replicas that differ or are damaged, and could not "
+        "repair them"
+    )
     return [about(numbers, Problem(sentence, VERIFY))] if numbers else []
 
 
 def set_aside(known: ClusterView) -> list[Problem]:
     return [
         Problem(
-            f"node {each.node} keeps {size(each.vitals.set_aside_bytes)} of states that were"
-            " replaced, since they differed from the other replicas",
+            f"node {each.node} keeps {size(each.vitals.set_aside_bytes)} of state files that were "
+            "replaced because they differed from the other replicas",
             "check its disk and memory, then delete"
             f" {each.vitals.data_dir or 'DIR'}/state/set-aside-*.mdb",
             (each.node,),

@@ -14,8 +14,10 @@ from cluster.findings.rows import Problem, by_partition, size, span
 
 FULL_WITHIN_S = 86_400
 SLOW_SYNC_S = 0.1
-_NEARLY_USED = ". So little is left that this includes locks and the results of running work"
-_NO_SNAPSHOTS = ", and none for snapshots: only a backup can repair a damaged state"
+_NEARLY_USED = (
+    ". The reserve is almost used up, so even locks and the results of running work are refused"
+)
+_NO_SNAPSHOTS = ", and no space for snapshots: only a backup can repair a damaged state"
 
 
 def full(known: ClusterView) -> list[Problem]:
@@ -24,7 +26,7 @@ def full(known: ClusterView) -> list[Problem]:
     def look(partition: Partition) -> Iterable[Problem]:
         return [
             Problem(
-                f"node {each.node} takes no writes: its disk is full{uses.get(each.node, '')}",
+                f"node {each.node} refuses writes: its disk is full{uses.get(each.node, '')}",
                 f"free space on the disk of node {each.node}; it then resumes automatically",
                 (each.node,),
             )
@@ -65,10 +67,11 @@ def filling(known: ClusterView) -> list[Problem]:
     are_full = {node for each in full(known) for node in each.nodes}
     return [
         Problem(
-            f"the disk of node {each.node} is full in {span(max(each.vitals.full_in_s, 120))} at"
-            f" the current rate: {size(each.vitals.free_bytes)} are free ({_use(each.vitals)})",
-            f"free space on the disk of node {each.node}, or enlarge it; if the state grows, look"
-            " for what piles up with `flo queue ls` and `flo stream ls`",
+            f"the disk of node {each.node} will be full in "
+            f"{span(max(each.vitals.full_in_s, 120))} at the current rate: "
+            f"{size(each.vitals.free_bytes)} are free ({_use(each.vitals)})",
+            f"free space on the disk of node {each.node}, or enlarge it; if the state grows, look "
+            "for backlogs with `flo queue ls` and `flo stream ls`",
             (each.node,),
         )
         for each in known.nodes
@@ -79,9 +82,9 @@ def filling(known: ClusterView) -> list[Problem]:
 def no_room_to_compact(known: ClusterView) -> list[Problem]:
     return [
         Problem(
-            f"node {each.node} cannot give the space of deleted data back: a compaction needs"
-            f" {size(each.vitals.compaction_lacks_bytes)} more of free space",
-            f"free space on the disk of node {each.node}; it tries again each minute",
+            f"node {each.node} cannot reclaim the space of deleted data: a compaction needs "
+            f"{size(each.vitals.compaction_lacks_bytes)} more free space",
+            f"free space on the disk of node {each.node}; compaction is retried every minute",
             (each.node,),
         )
         for each in known.nodes
@@ -102,7 +105,8 @@ def slow_syncs(known: ClusterView) -> list[Problem]:
             f"{each.vitals.slow_syncs_percent} % of the syncs of node {each.node} take more than"
             f" {SLOW_SYNC_S * 1000:.0f} ms, on {each.vitals.device or 'the disk'} with"
             f" {each.vitals.data_dir}: writes that wait for this node take as long",
-            f"stop what else writes to this disk, or give node {each.node} a faster one",
+            f"stop other processes that write to this disk, or move node {each.node} to a faster "
+            "disk",
             (each.node,),
         )
         for each in known.nodes
@@ -113,8 +117,8 @@ def slow_syncs(known: ClusterView) -> list[Problem]:
 def no_boot_id(known: ClusterView) -> list[Problem]:
     return [
         Problem(
-            f"node {each.node} rebuilt its state at its start, although the machine may not have"
-            " restarted: the boot id cannot be read, so every start after a crash takes as long",
+            f"node {each.node} rebuilt its state at startup, because the boot id cannot be read "
+            "to rule out a reboot: every start after a crash will be this slow",
             f"let node {each.node} read /proc/sys/kernel/random/boot_id, and restart it",
             (each.node,),
         )

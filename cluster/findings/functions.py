@@ -9,8 +9,8 @@ SERVE_OR_DELETE = (
     " it with its trigger and schedule"
 )
 RENAME = (
-    "give one of the functions another name=, or its app another namespace; `flo worker ls` shows"
-    " the workers"
+    "rename one of the functions with name=, or move its app to another namespace; `flo worker "
+    "ls` shows the workers"
 )
 DEPLOY_OR_CANCEL = (
     "`flo run ls FUNCTION --state delayed` shows the reasons; deploy code that can replay the runs,"

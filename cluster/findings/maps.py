@@ -8,10 +8,10 @@ from cluster.util.address_space import MORE_ADDRESS_SPACE
 def outgrown(known: ClusterView) -> list[Problem]:
     return [
         Problem(
-            f"node {each.node} takes no writes for partition {number}: the state has outgrown its"
-            " memory map",
-            f"restart node {each.node}, which sizes its maps anew; for much larger ones,"
-            f" {MORE_ADDRESS_SPACE}",
+            f"node {each.node} refuses writes for partition {number}: the state has outgrown its "
+            "memory map",
+            f"restart node {each.node} to resize its memory maps; for much larger maps, "
+            f"{MORE_ADDRESS_SPACE}",
             (each.node,),
         )
         for each in known.nodes

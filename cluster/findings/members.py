@@ -15,7 +15,8 @@ def no_spare(known: ClusterView) -> list[Problem]:
         if partition.has_leader and partition.size > 2 and partition.spare_voters <= 0:
             names = partition.unfit
             yield Problem(
-                f"no spare replica while {_are(names)} missing: another failure would stop it",
+                f"no spare replica while {_are(names)} missing: another failure would lose the "
+                "quorum",
                 f"{_way_to_spare(known, partition)}; stop no other node until then",
                 names,
             )
@@ -30,8 +31,8 @@ def _way_to_spare(known: ClusterView, partition: Partition) -> str:
     copied = {*partition.away, *partition.being_repaired}
     others = [node for node in partition.unfit if node not in copied]
     if others:
-        return f"bring back {listed('node', others)}, as the other findings say"
-    return "wait for the new copies with `flo cluster wait`"
+        return f"recover {listed('node', others)}, as the other findings describe"
+    return "wait for the new replicas with `flo cluster wait`"
 
 
 def _start_or_remove(known: ClusterView, away: Sequence[int]) -> str:
@@ -64,7 +65,7 @@ def copies_waiting(known: ClusterView) -> list[Problem]:
         moves = [move for move in known.plan.moving if move.partition not in leaders]
         if each.away is not None and node not in known.leaving:
             moves = [move for move in moves if node in move.awaited]
-            why, advice = "it is unreachable", _start_or_remove(known, [node])
+            why, advice = "the node is unreachable", _start_or_remove(known, [node])
         elif vitals.copy_problem and node not in awaited:
             moves = [move for move in moves if node in move.planned]
             moves = [move for move in moves if move.partition in vitals.uncopied]
@@ -74,7 +75,9 @@ def copies_waiting(known: ClusterView) -> list[Problem]:
         else:
             continue
         if moves:
-            sentence = f"the copy to node {node} stands still: {why}{_removals(known, moves)}"
+            sentence = (
+                f"the replica transfer to node {node} has stalled: {why}{_removals(known, moves)}"
+            )
             found.append(_about_moves(moves, Problem(sentence, advice, (node,))))
     return found
 
@@ -106,7 +109,11 @@ def moves_in_words(moving: Sequence[Move]) -> list[str]:
         if coming:
             words = f"moving{source} to {listed('node', coming)}"
         else:
-            words = f"leaving {listed('node', going)}" if going else "taking up the plan"
+            words = (
+                f"leaving {listed('node', going)}"
+                if going
+                else "switching to the planned replica configuration"
+            )
         alike.setdefault(words, []).append(move)
     return [_about_moves(moves, Problem(words, "")).sentence for words, moves in alike.items()]
 
@@ -130,8 +137,10 @@ def zones_needed(known: ClusterView) -> list[Problem]:
     if len({each.zone for each in staying if each.zone}) < 3:
         steps.append("add a node in a third zone")
     if known.plan.replication in (1, 2, 4):
-        steps.append("use three or five replicas, as with `flo cluster set replication=3`")
-    advice = "; ".join(steps) or "give all zones equally many nodes; run `flo cluster rebalance`"
+        steps.append("use three or five replicas, for example with `flo cluster set replication=3`")
+    advice = (
+        "; ".join(steps) or "use the same number of nodes in each zone; run `flo cluster rebalance`"
+    )
     found: list[Problem] = []
     for needed in known.plan.needed_zones:
         nodes = tuple([each.node for each in staying if each.zone == needed.zone])
@@ -197,7 +206,7 @@ def upgrade_awaited(known: ClusterView) -> list[Problem]:
                 advice = f"start Flo {release_of(MEMBERS)} or newer on {listed('node', late)}"
                 yield Problem(sentence, advice, (node,))
             elif known.plan.is_held:
-                advice = "end the upgrade with `flo cluster upgrade --now`; it cannot be undone"
+                advice = "finish the upgrade with `flo cluster upgrade --now`; it cannot be undone"
                 yield Problem(f"{sentence}, and the upgrade is held", advice, (node,))
 
     return by_partition(known, look)

@@ -29,7 +29,7 @@ def unreachable(known: ClusterView) -> list[Problem]:
 
 
 def _unreachable(subject: str, name: str, why: str | None, nodes: tuple[int, ...]) -> Problem:
-    advice = f"if {name} does not run, start it; its log ends with the reason"
+    advice = f"if {name} is not running, start it; its log shows why it stopped"
     return Problem(f"{subject} is unreachable: {why}", advice, nodes)
 
 
@@ -48,7 +48,7 @@ def duplicated(known: ClusterView) -> list[Problem]:
     return [
         Problem(
             f"node {node} runs twice, on copies of one data directory",
-            "stop the copy; the logs of the other nodes have both addresses",
+            "stop the duplicate node; the logs of the other nodes show both addresses",
             (node,),
         )
         for node in sorted({node for each in known.nodes for node in each.vitals.duplicates})
@@ -61,8 +61,8 @@ def distant(known: ClusterView) -> list[Problem]:
     for node, others in _pairs_once({node: vitals.distant for node, vitals in told.items()}):
         longest_ms = max([told[each].round_trip_ms for each in (node, *others) if each in told])
         sentence = (
-            f"node {node} is far from {listed('node', others)}: a round trip takes up to"
-            f" {round(longest_ms, -1)} ms, and so does each call that needs both sides"
+            f"node {node} has high latency to {listed('node', others)}: a round trip takes up to "
+            f"{round(longest_ms, -1)} ms, which delays every request that involves both"
         )
         advice = f"if that is not intended, check the network and the load of node {node}"
         found.append(Problem(sentence, advice, (node,)))
@@ -93,7 +93,7 @@ def clocks(known: ClusterView) -> list[Problem]:
     return [
         Problem(
             f"the clock of node {each.node} is {_distance(each.ahead_ms - usual)} the others",
-            f"let a time service such as chrony set the clock of node {each.node}",
+            f"synchronize the clock of node {each.node} with a time service such as chrony",
             (each.node,),
         )
         for each in there

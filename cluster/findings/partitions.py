@@ -26,7 +26,7 @@ def no_leader(partition: Partition) -> Iterable[Problem]:
     able = len(partition.replicas) + len(partition.untold)
     if not partition.size:
         yield Problem(
-            "no leader: no node that answers has a replica",
+            "no leader: no reachable node has a replica",
             f"start the other nodes; if they are lost permanently, {RESTORE}",
         )
         return
@@ -54,8 +54,8 @@ def no_leader(partition: Partition) -> Iterable[Problem]:
         )
     elif partition.leader in partition.away:
         yield Problem(
-            f"no leader: node {partition.leader} led it and is unreachable, the others elect a new"
-            " one",
+            f"no leader: the previous leader, node {partition.leader}, is unreachable, and an "
+            "election is in progress",
             "wait a few seconds",
             (partition.leader,),
         )
@@ -109,7 +109,7 @@ def degraded(known: ClusterView) -> list[Problem]:
         Problem(
             f"node {each.node} has damaged data in {listed('partition', each.vitals.degraded)} and"
             " no intact copy: requests that need it fail, and so do full backups",
-            f"check the disk of node {each.node}, whose log names the damage; {SALVAGE}",
+            f"check the disk of node {each.node}, whose log describes the damage; {SALVAGE}",
             (each.node,),
         )
         for each in known.nodes
@@ -123,7 +123,7 @@ def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
         return f"keep all other nodes running, and check the disk of node {node}"
     if awaits_copy(reason) and entry is None:
         return f"start all nodes; if no replica is intact, {_way_out(1)}"
-    in_log = f"the log of node {node} names the file, and the commands that help"
+    in_log = f"the log of node {node} names the file and the repair commands"
     is_damage = reason.startswith(DAMAGED)
     if entry is None or (is_damage and has_majority):
         return in_log
@@ -141,16 +141,18 @@ def not_accepted(partition: Partition) -> Iterable[Problem]:
         if others:
             # It may be new, like the whole cluster: say nothing of lost data.
             yield Problem(
-                f"node {each.node} does not take part before it has met {listed('node', others)}",
-                f"start {listed('node', others)}; if that runs, see the log of node {each.node}",
+                f"node {each.node} cannot participate until it has connected to "
+                f"{listed('node', others)}",
+                f"start {listed('node', others)}; if already running, see the log of node "
+                f"{each.node}",
                 (each.node,),
             )
         else:
             yield Problem(
-                f"node {each.node} does not take part: not enough replicas have accepted its data"
-                " directory (its log says why)",
-                f"start node {each.node} with its former data directory; if that is lost, on an"
-                " empty one, which is accepted within seconds",
+                f"node {each.node} cannot participate: not enough replicas have accepted its data "
+                "directory (its log says why)",
+                f"start node {each.node} with its previous data directory; if that is lost, use "
+                "an empty one, which is accepted within seconds",
                 (each.node,),
             )
 
@@ -161,7 +163,7 @@ def learning(partition: Partition) -> Iterable[Problem]:
         if partition.size - len(partition.lost) >= partition.majority:
             yield Problem(
                 f"node {node} is being repaired, and does not vote yet",
-                "keep the other nodes running until it has caught up",
+                "keep the other nodes running until the repaired node has caught up",
                 (node,),
             )
 
@@ -174,8 +176,9 @@ def time_ahead(partition: Partition) -> Iterable[Problem]:
         by = first.time_ahead_by
         whose = f"the clock of node {by}" if by else "the clock of a former leader"
         yield Problem(
-            f"time is {span(first.time_ahead_ms / 1000)} ahead, since {whose} was wrong; it"
-            " goes at half speed, so leases, delays and times to live last longer",
+            f"partition time is {span(first.time_ahead_ms / 1000)} ahead, because {whose} was "
+            "wrong; it advances at half speed until it is correct, so leases, delays and TTLs "
+            "last longer",
             "run a time service such as chrony on all nodes",
             (by,) if by else (),
         )

@@ -9,7 +9,7 @@ Severity: TypeAlias = Literal["critical", "warning", "advisory"]
 """`critical`: some requests fail now. `warning`: none does, but somebody should look.
 `advisory`: worth knowing, and the cluster counts as healthy."""
 
-RESTORE = "make a new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup"
+RESTORE = "create a new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup"
 CAUSE_HIDDEN = "the cause is shown only to API keys that may read all namespaces"
 _RUN = 3
 """Longer runs of numbers are written as a range."""
@@ -125,8 +125,11 @@ def dropping(partition: int | str, entry: int) -> str:
     """The way out when no replica can apply an entry; 0 if it is one of several."""
     command = "stop all nodes and run `flo restore NODE_DIR... --data-dir NEW"
     if not entry:
-        return f"{command}`, which finds the entry"
-    return f"{command} --stop-before {partition}:{entry}`, which drops it and all later ones"
+        return f"{command}`, which identifies the failing log entry"
+    return (
+        f"{command} --stop-before {partition}:{entry}`, which drops that log entry and all later "
+        "ones"
+    )
 
 
 def span(seconds: float) -> str:

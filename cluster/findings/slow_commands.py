@@ -8,15 +8,15 @@ from cluster.findings.rows import Problem
 HELD_UP: Final = "partition_held_up"
 HELD_UP_MINUTES: Final = 10
 SPLIT_WORK: Final = (
-    "split the command, transaction or script into smaller ones, or give its application a database"
-    " in another partition"
+    "split the command, transaction or script into smaller ones, or move the application to a "
+    "Redis database in another partition"
 )
 
 
 def sentence_of(each: AffectedObject) -> str:
     return (
-        f"partition {each.partition}: {each.name} of Redis client {each.detail} in namespace"
-        f" {each.namespace} has held it up for over {each.amount} s"
+        f"partition {each.partition}: {each.name} of Redis client {each.detail} in namespace "
+        f"{each.namespace} has blocked the partition for over {each.amount} s"
     )
 
 

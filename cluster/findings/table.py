@@ -87,24 +87,24 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "node_unreachable",
         "warning",
-        "no node that answers is connected to it",
+        "a node is not connected to any reachable node",
         unreachable,
-        "start the node; its log ends with the reason",
+        "start the node; its log shows why it stopped",
     ),
     FindingRule(
         "not_connected",
         "warning",
-        "two nodes run without a connection",
+        "two running nodes are not connected to each other",
         apart,
-        "compare their addresses and cluster secrets",
+        "compare the nodes' addresses and cluster secrets",
     ),
     FindingRule(
         "no_leader",
         "critical",
         "a partition has no leader",
         _each(no_leader),
-        "start the missing nodes; if they cannot return, make a new cluster with `flo restore`,"
-        " from a backup or from the data directories that are left",
+        "start the missing nodes; if they are lost permanently, create a new cluster with `flo "
+        "restore`, from a backup or from the remaining data directories",
         pages=True,
     ),
     FindingRule(
@@ -119,19 +119,19 @@ TABLE: tuple[FindingRule, ...] = (
         "critical",
         "a replica stopped because of damage, or at an entry that it cannot apply",
         _each(stopped),
-        "`flo doctor` names the cause, and what helps",
+        "`flo doctor` shows the cause and the repair steps",
     ),
     FindingRule(
         "data_damaged",
         "critical",
-        "a partition has damaged rows and no intact copy, and serves only its other rows",
+        "a partition has damaged rows and no intact copy, and serves only its undamaged rows",
         degraded,
         SALVAGE,
     ),
     FindingRule(
         "disk_full",
         "critical",
-        "a disk is at its reserve, or has no space for the state or the log",
+        "a disk has only its reserved space left, or no space for the state or the log",
         full,
         "consume or delete data, or free space; the node then resumes automatically",
         pages=True,
@@ -139,7 +139,7 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "map_full",
         "critical",
-        "a state has outgrown its memory map",
+        "a partition's state has outgrown its memory map",
         outgrown,
         "restart the node, if possible with a higher limit on its address space",
         pages=True,
@@ -147,7 +147,7 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "replicas_differ",
         "warning",
-        "a comparison found replicas that differ or are damaged, and could replace none",
+        "a replica comparison found replicas that differ or are damaged, and could not repair them",
         differing,
         VERIFY,
         is_lasting=True,
@@ -155,36 +155,36 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "not_accepted",
         "warning",
-        "the others do not know a data directory",
+        "a node's data directory is not recognized by the other nodes",
         _each(not_accepted),
-        "start the node with its former data directory, or on an empty one",
+        "start the node with its previous data directory, or with an empty one",
     ),
     FindingRule(
         "node_duplicated",
         "warning",
-        "two running nodes have the same directory identity",
+        "two nodes are running on copies of the same data directory",
         duplicated,
-        "stop the node that runs on a copy; a new node needs an empty data directory",
+        "stop the node that runs on the copied directory; a new node needs an empty data directory",
     ),
     FindingRule(
         "no_spare_voter",
         "warning",
         "another failure would stop a partition",
         no_spare,
-        "start the missing node, or add a node and run `flo cluster remove`; stop no other until"
-        " then",
+        "start the missing node, or add a node and run `flo cluster remove`; stop no other node "
+        "until then",
     ),
     FindingRule(
         "replica_learning",
         "warning",
-        "a replica is copied after a lost disk",
+        "a replica is being rebuilt from other nodes after its disk was lost",
         _repairs,
-        "keep the other nodes running until it has caught up",
+        "keep the other nodes running until the repaired node has caught up",
     ),
     FindingRule(
         "upgrade_awaited",
         "warning",
-        "a new replica cannot vote before a held or incomplete upgrade has ended",
+        "a new replica cannot vote until a held or incomplete upgrade is finished",
         upgrade_awaited,
         "start the newest release on all nodes, and run `flo cluster upgrade --now`",
     ),
@@ -193,12 +193,12 @@ TABLE: tuple[FindingRule, ...] = (
         "warning",
         f"a replica lacks over {BEHIND_MAX} entries, or has not caught up for a minute",
         behind,
-        "if it does not catch up, check its disk and network",
+        "if the replica does not catch up, check its node's disk and network",
     ),
     FindingRule(
         "copy_stalled",
         "warning",
-        "a copy has got no further for a minute, or its node is away",
+        "a replica transfer has made no progress for a minute, or its target node is unreachable",
         _copies,
         "start the node; free space for a snapshot on both nodes, and check the network between"
         " them",
@@ -206,10 +206,10 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "copy_restarting",
         "advisory",
-        "a replica has begun three copies without catching up",
+        "a replica has started three snapshot transfers without catching up",
         restarting,
-        "the logs of both nodes say why; if the replica is too slow, let clients write less, or"
-        " raise log_bytes_max",
+        "the logs of both nodes say why; if the replica is too slow, reduce the write rate, or "
+        "raise log_bytes_max",
     ),
     FindingRule(
         "zone_shared",
@@ -223,7 +223,7 @@ TABLE: tuple[FindingRule, ...] = (
         "advisory",
         "the loss of one zone would cost a partition its majority",
         zones_needed,
-        "use three zones with equally many nodes, and three or five replicas",
+        "use three zones with the same number of nodes, and three or five replicas",
     ),
     FindingRule(
         "machine_needed",
@@ -235,21 +235,21 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "partition_overloaded",
         "warning",
-        "a partition keeps refusing work",
+        "a partition is overloaded and keeps refusing requests",
         refusing,
-        "let clients send less at a time, or spread the work over more names",
+        "reduce the clients' concurrency, or spread the load over more keys, queues or streams",
     ),
     FindingRule(
         "engine_failing",
         "warning",
-        "a node's engine has failed three times without a minute of work in between",
+        "a node's engine process has failed three times in a row, each time within a minute",
         engine_failing,
-        "the node's log says why; cancel a run that brings it down with `flo run cancel`",
+        "the node's log says why; if a run crashes the engine, cancel it with `flo run cancel`",
     ),
     FindingRule(
         "disk_filling",
         "warning",
-        "a disk is full within 24 hours at the current rate",
+        "a disk will be full within 24 hours at the current rate",
         filling,
         "free space, or enlarge the disk",
     ),
@@ -258,12 +258,12 @@ TABLE: tuple[FindingRule, ...] = (
         "warning",
         "over 1 % of a node's syncs have taken more than 100 ms for three minutes",
         slow_syncs,
-        "stop what else writes to the disk, or use a faster one",
+        "stop other processes that write to the disk, or use a faster disk",
     ),
     FindingRule(
         "no_boot_id",
         "warning",
-        "a state was rebuilt since the boot id cannot be read",
+        "a node rebuilt its state after a crash, because the kernel's boot id cannot be read",
         no_boot_id,
         "let the node read /proc/sys/kernel/random/boot_id, and restart it",
     ),
@@ -299,18 +299,18 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "open_to_network",
         "warning",
-        "a node serves other machines without a key",
+        "a node accepts clients from other machines without an API key",
         open_to_network,
-        "make a key with `flo key create`, and narrow trusted_networks; if the network is private,"
-        " start with `flo node --open`",
+        "create an API key with `flo key create`, and narrow trusted_networks; if the network is "
+        "private, start with `flo node --open`",
         is_lasting=True,
     ),
     FindingRule(
         "keys_in_clear",
         "warning",
-        "a node requires keys, and has no TLS",
+        "a node requires API keys, but has no TLS",
         keys_in_clear,
-        "name a certificate and its key in [tls], and let clients connect over TLS",
+        "configure a certificate and its key in [tls], and connect clients over TLS",
         is_lasting=True,
     ),
     FindingRule(
@@ -325,7 +325,7 @@ TABLE: tuple[FindingRule, ...] = (
         "critical",
         "a node's certificate has expired",
         ended,
-        "replace the files of [tls]; no restart is needed",
+        "replace the TLS certificate files; no restart is needed",
         is_lasting=True,
     ),
     FindingRule(
@@ -333,13 +333,13 @@ TABLE: tuple[FindingRule, ...] = (
         "warning",
         f"a node's certificate expires within {ENDING_DAYS} days",
         ending,
-        "replace the files of [tls]; no restart is needed",
+        "replace the TLS certificate files; no restart is needed",
         is_lasting=True,
     ),
     FindingRule(
         "certificate_unusable",
         "warning",
-        "a node cannot use the changed files of its certificate",
+        "a node cannot reload its changed TLS certificate files",
         unusable,
         "correct the file that the finding names, before the node is restarted",
         is_lasting=True,
@@ -355,7 +355,8 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         usage.LARGEST,
         "advisory",
-        "a disk is filling or full: the three largest namespaces, queues and streams",
+        "a disk is filling or full; the finding lists the three largest namespaces, queues and "
+        "streams",
         usage.largest,
         usage.HELPS,
         is_logged=False,
@@ -405,7 +406,7 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "runs_blocked",
         "advisory",
-        "runs wait for code that can replay them",
+        "runs are blocked until a worker has code that can replay their history",
         blocked,
         DEPLOY_OR_CANCEL,
     ),
@@ -426,8 +427,8 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         HELD_UP,
         "advisory",
-        "a Redis command, transaction or script has held up its partition for over a second, in"
-        f" the last {HELD_UP_MINUTES} minutes",
+        "a Redis command, transaction or script has blocked its partition for over a second, in "
+        f"the last {HELD_UP_MINUTES} minutes",
         held_up,
         SPLIT_WORK,
         is_logged=False,
@@ -449,14 +450,14 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "no_room_to_compact",
         "advisory",
-        "a node lacks the free space to give the space of deleted data back",
+        "a node has too little free disk space to compact its state and reclaim deleted data",
         no_room_to_compact,
         "free space for two copies of the partition's data",
     ),
     FindingRule(
         "state_set_aside",
         "advisory",
-        "a node keeps a state that was replaced, since it differed from the other replicas",
+        "a node keeps a state file that was replaced because it differed from the other replicas",
         set_aside,
         "check the node's disk and memory, then delete `state/set-aside-*.mdb` in its directory",
         is_lasting=True,
@@ -464,7 +465,7 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "key_file_comment",
         "advisory",
-        "a node's key or secret file has a comment that earlier releases took for key material",
+        "a node's key or secret file has a comment that earlier releases treated as key material",
         key_file_comment,
         "keep the line unchanged until all nodes are upgraded and the secrets are set again",
         is_lasting=True,

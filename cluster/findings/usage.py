@@ -10,11 +10,15 @@ from cluster.findings.rows import Problem, size
 LARGEST: Final = "largest_data"
 CAUSES: Final = frozenset(("disk_filling", "disk_full", "disk_low"))
 """While one of these findings holds, leaders report their largest data."""
-HELPS: Final = "consume, trim or delete what `flo doctor` names; `flo namespace usage` shows sizes"
+HELPS: Final = (
+    "consume, trim or delete the data that `flo doctor` lists; `flo namespace usage` shows sizes"
+)
 _NAMED_MAX: Final = 3
 _ADVICE: Final = {
-    "namespace": "`flo namespace usage {namespace}` shows what it holds, and `flo namespace limit`"
-    " limits it",
+    "namespace": (
+        "`flo namespace usage {namespace}` shows the namespace's contents, and `flo namespace "
+        "limit` limits its size"
+    ),
     "queue": "start consumers, or delete its messages with `flo queue purge {name} -n {namespace}`;"
     " `flo queue limit` limits it",
     "stream": "delete old records with `flo stream trim {name} -n {namespace} --maxlen N`",

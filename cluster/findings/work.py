@@ -28,11 +28,16 @@ def _behind(node: int, entries: int, vitals: NodeHealth) -> Problem:
     if entries > BEHIND_MAX:
         sentence = f"node {node} is more than {BEHIND_MAX} entries behind"
     else:
-        sentence = f"node {node} does not catch up with the leader, {entries} entries ahead"
+        sentence = (
+            f"node {node} is not catching up with the leader, which is {entries} entries ahead"
+        )
     if vitals.slow_syncs_percent:
         return Problem(f"{sentence}: its syncs are slow", "see slow_syncs", (node,))
     return Problem(
-        sentence, "it catches up by itself; if LAG grows, check its disk and network", (node,)
+        sentence,
+        "the replica catches up automatically; if LAG in `flo cluster status` grows, check "
+        "its disk and network",
+        (node,),
     )
 
 
@@ -47,15 +52,16 @@ def stalled(known: ClusterView) -> list[Problem]:
 def _stalled(leader: int, copy: StalledSnapshot) -> Problem:
     if not copy.size_bytes:
         return Problem(
-            f"the copy to node {copy.node} stands still: node {leader} has no snapshot to send",
+            f"the replica transfer to node {copy.node} has stalled: node {leader} has no snapshot "
+            "to send",
             f"the log of node {leader} says why; its disk needs space for a snapshot",
             (leader, copy.node),
         )
     how_far = f" at {size(copy.sent_bytes)} of {size(copy.size_bytes)}" if copy.sent_bytes else ""
     return Problem(
-        f"the copy from node {leader} to node {copy.node} stands still{how_far}",
-        f"the log of node {copy.node} says why; its disk needs space for a snapshot, and the"
-        " network must carry it faster than clients write",
+        f"the replica transfer from node {leader} to node {copy.node} has stalled{how_far}",
+        f"the log of node {copy.node} says why; its disk needs space for a snapshot, and the "
+        "transfer must be faster than clients write",
         (leader, copy.node),
     )
 
@@ -65,9 +71,10 @@ def restarting(known: ClusterView) -> list[Problem]:
     for each in known.nodes:
         for copy in each.vitals.restarting:
             trouble = Problem(
-                f"the copy from node {each.node} to node {copy.node} keeps starting over",
-                f"the logs of both nodes say why; if node {copy.node} is too slow, let clients"
-                f" write less, or raise log_bytes_max on node {each.node}",
+                f"the replica transfer from node {each.node} to node {copy.node} keeps starting "
+                "over",
+                f"the logs of both nodes say why; if node {copy.node} is too slow, reduce the "
+                f"write rate, or raise log_bytes_max on node {each.node}",
                 (each.node, copy.node),
             )
             found.setdefault(trouble, []).append(copy.partition)
@@ -105,8 +112,8 @@ def engine_failing(known: ClusterView) -> list[Problem]:
         Problem(
             f"the engine of node {each.node} has failed {each.vitals.engine_failures} times in a"
             f" row; the last one {each.vitals.engine_ending}",
-            f"the log of node {each.node} says why; a run that brings it down is among those of"
-            " `flo run ls --state running`, and `flo run cancel RUN` ends it",
+            f"the log of node {each.node} says why; if a run crashes the engine, find it with "
+            "`flo run ls --state running`, and cancel it with `flo run cancel RUN`",
             (each.node,),
         )
         for each in known.nodes

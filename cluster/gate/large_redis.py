@@ -9,7 +9,9 @@ from cluster.levels import LARGE_REDIS, NEWEST, release_of
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-AFTER_UPGRADE: Final = f"; more after the upgrade of all nodes to Flo {release_of(LARGE_REDIS)}"
+AFTER_UPGRADE: Final = (
+    f"; the limit is higher after the upgrade of all nodes to Flo {release_of(LARGE_REDIS)}"
+)
 """Ends a refusal below that level."""
 
 

@@ -26,16 +26,23 @@ _BUSY, _AGAIN = Reason.SHARD_BUSY, "try again later"
 CLIENT_LEFT = Refusal(
     Reason.SHARD_BUSY,
     Ran.NO,
-    "the client closed its connection during long work: keep it open until the reply",
+    "the client closed its connection during a long-running command: keep it open until the "
+    "reply arrives",
 )
 TOO_MANY_CALLS = Refusal(_BUSY, Ran.NO, "this node has too many unanswered requests")
 TOO_MANY_BLOCKED = Refusal(Reason.TOO_MANY_WAITERS, Ran.NO, "too many blocked calls at this node")
-WRITES_FULL = Refusal(_BUSY, Ran.NO, "the byte budget for writes is used up")
+WRITES_FULL = Refusal(
+    _BUSY, Ran.NO, f"this node's memory budget for pending writes is used up: {_AGAIN}"
+)
 SCANS_FULL = Refusal(_BUSY, Ran.NO, f"too many scans are running: {_AGAIN}")
-UNREAD_FULL = Refusal(_BUSY, Ran.NO, f"too many unread answers: {_AGAIN}")
+UNREAD_FULL = Refusal(
+    _BUSY, Ran.NO, f"too many unread responses are buffered for clients: {_AGAIN}"
+)
 CONNECTIONS_FULL = Refusal(_BUSY, Ran.NO, "this node has too many connections")
 STOPPING = Refusal(_BUSY, Ran.NO, "this node is stopping")
-RESTARTING = Refusal(_BUSY, Ran.NO, "this node has lost entries, and restarts to be repaired")
+RESTARTING = Refusal(
+    _BUSY, Ran.NO, "this node has lost log entries, and is restarting to repair itself"
+)
 
 
 def failed(message: str) -> Refusal:
@@ -51,23 +58,29 @@ def _denied(message: str, status: Status = Status.UNAUTHORIZED) -> Refusal:
     return Refusal(Reason.UNCLASSIFIED, Ran.NO, message, status)
 
 
-NO_KEY = _denied("this cluster needs an API key: make one with `flo key create`, and send it")
+NO_KEY = _denied(
+    "this cluster needs an API key: create one with `flo key create`, and configure the client "
+    "with it"
+)
 WRONG_KEY = _denied("the API key is unknown, withdrawn or expired: see `flo key list`")
 ROOT_IN_CLEAR = _denied(
-    "the cluster's secret gives access only on a node's machine or over TLS: run the command there"
+    "the cluster secret is accepted only on a node's machine or over TLS: run the command there, "
+    "or use TLS"
 )
 FIRST_KEY_ELSEWHERE = _denied(
-    "while a cluster is open, its keys are managed on a node's machine, or with an admin key: run"
-    " `flo key create` there, with --secret-file"
+    "while a cluster does not require API keys, they can be managed only on a node's machine, or "
+    "with an admin key: run `flo key create` there, with --secret-file"
 )
 TOO_MANY_WRONG_KEYS = _denied(
     "too many wrong API keys from this address: send a valid one", Status.RATE_LIMITED
 )
 KEYS_BEHIND = Refusal(
-    Reason.LEADER_UNKNOWN, Ran.NO, f"this node is catching up with the cluster's keys: {_AGAIN}"
+    Reason.LEADER_UNKNOWN, Ran.NO, f"this node is catching up with the cluster's API keys: {_AGAIN}"
 )
 KEYS_UNKNOWN = Refusal(
-    Reason.LEADER_UNKNOWN, Ran.NO, "this node cannot tell whether there are keys: start all nodes"
+    Reason.LEADER_UNKNOWN,
+    Ran.NO,
+    "this node cannot determine whether the cluster has API keys: start all nodes",
 )
 
 
@@ -90,7 +103,9 @@ RESERVED_PREFIXES = (b"_action:", b"_worker:", b"_sys:", b"_internal:", b"_flo:"
 def reserved(name: bytes, noun: str = "names") -> Refusal | None:
     """A refusal if the name is reserved for the server."""
     if name.startswith(b"_") and name.startswith(RESERVED_PREFIXES):
-        return Refusal(Reason.RESERVED_KEY, Ran.NO, f"{noun} that begin with this are reserved")
+        prefix = name.partition(b":")[0].decode()
+        message = f"{noun} that begin with '{prefix}:' are reserved"
+        return Refusal(Reason.RESERVED_KEY, Ran.NO, message)
     return None
 
 
@@ -105,7 +120,9 @@ def malformed(message: str) -> Refusal:
 
 
 def no_such_partition(partition: int, count: int) -> Refusal:
-    return out_of_range(f"partition {partition}: this cluster has {count}")
+    return out_of_range(
+        f"partition {partition} does not exist: this cluster has {count} partitions"
+    )
 
 
 _UNSUPPORTED = "this version of Flo does not support "
@@ -122,7 +139,7 @@ def needs_upgrade(refusal: Refusal) -> bool:
 
 def values_too_long(bytes_max: int) -> Refusal:
     """Several values that do not fit in one answer."""
-    message = f"the values have more than {bytes_max} bytes: ask for fewer keys"
+    message = f"the values total more than {bytes_max} bytes: request fewer keys"
     return Refusal(Reason.FIELD_TOO_LONG, Ran.NO, message)
 
 
@@ -135,7 +152,7 @@ TOO_LONG_FOR_V2 = Refusal(
 
 def lives_elsewhere(name: bytes, partition: int) -> Refusal:
     """An imported row that was sent to the wrong partition."""
-    message = f"{name.decode(errors='replace')!r} does not live in partition {partition}"
+    message = f"{name.decode(errors='replace')!r} does not belong to partition {partition}"
     return Refusal(Reason.WRONG_ROUTING_KEY, Ran.NO, message)
 
 
@@ -154,9 +171,9 @@ def not_in_transactions(operation: str) -> Refusal:
 def outside_transaction(name: bytes, partition: int, pinned: int) -> Refusal:
     """The name lives in another partition than the transaction."""
     message = (
-        f"the key {name[:64].decode(errors='replace')!r} is in partition {partition}, the"
-        f" transaction in partition {pinned}: give the keys of one transaction the same"
-        " {tag} in braces, and begin it with such a key"
+        f"the key {name[:64].decode(errors='replace')!r} is in partition {partition}, the "
+        f"transaction in partition {pinned}: use the same {{tag}} in braces in all keys of a "
+        "transaction, and begin it with such a key"
     )
     return Refusal(Reason.WRONG_ROUTING_KEY, Ran.NO, message)
 
@@ -175,7 +192,9 @@ WORKER_DRAINING = Refusal(
 WORKER_UNHEALTHY = Refusal(
     Reason.WORKER_UNHEALTHY, Ran.NO, "the worker has sent no heartbeat for 90 s: send one"
 )
-WORKER_CONTENDED = Refusal(_BUSY, Ran.NO, f"too many requests change this worker: {_AGAIN}")
+WORKER_CONTENDED = Refusal(
+    _BUSY, Ran.NO, f"too many concurrent updates of this worker's registration: {_AGAIN}"
+)
 
 
 def no_such_worker(worker: bytes) -> Refusal:
@@ -216,7 +235,7 @@ def no_answer_in_time(partition: int) -> Refusal:
 
 
 def session_unknown(ran: Ran) -> Refusal:
-    message = "the session is unknown or expired; this copy of the command did not run"
+    message = "the session is unknown or expired; this attempt of the command did not run"
     return Refusal(Reason.SESSION_UNKNOWN, ran, message)
 
 
@@ -272,7 +291,7 @@ TURNED_AWAY: dict[int, str] = {
     Reason.WRITES_STOPPED: "the leader's disk is full: it accepts writes again when there is space",
     Reason.TOO_MANY_PROPOSALS: "the session has too many unanswered commands",
     Reason.TOO_MANY_WAITERS: "the partition has too many sessions, or too many blocked calls",
-    Reason.UNKNOWN_OP: "the leader runs a release without this operation",
+    Reason.UNKNOWN_OP: "the leader runs a release without this operation: upgrade all nodes",
 }
 """Codes of a leader that did not take the command: an earlier copy of it may have run."""
 
@@ -305,13 +324,13 @@ FROZEN = Refusal(
 OTHER_OPERATION = Refusal(
     Reason.CONFLICTING_FIELDS,
     Ran.NO,
-    "this sequence of the session was used for another operation: use each once",
+    "this sequence number of the session was used for another operation: use each number once",
 )
 ANSWER_UNUSABLE = Refusal(
     Reason.INTERNAL,
     Ran.UNKNOWN,
-    "the answer cannot be sent: the log of this node has the details. If a sequence of the session"
-    " was used for two operations, use each once",
+    "the response cannot be encoded: see this node's log for details. Check that the client does "
+    "not use one sequence number for two operations",
 )
 NO_SUCH_KEY = Refusal(Reason.NOT_FOUND, Ran.NO, "no such key")
 
@@ -329,7 +348,7 @@ def refusal_of(result: Result) -> Refusal:
     if code == NO_SUCH_KEY.reason and len(result) == 1:
         return NO_SUCH_KEY  # Every missed get.
     if code == GROUP_LOCKED:
-        text = "the group is exclusive, and as many consumers stand by as it allows"
+        text = "the consumer group is exclusive, and has reached its limit of standby consumers"
         return Refusal(Reason.UNCLASSIFIED, Ran.NO, text, Status.GROUP_LOCKED)
     if len(result) > 1 and type(result[1]) is bytes and code in _REASONS:
         return Refusal(Reason(code), Ran.NO, result[1].decode())
@@ -341,7 +360,7 @@ def refusal_of(result: Result) -> Refusal:
 
 
 def _cas_message(result: Result) -> str:
-    return f"the version is {result[1]}" if result[1] else "there is no such key"
+    return f"version mismatch: the version is {result[1]}" if result[1] else "there is no such key"
 
 
 def _condition_message(result: Result) -> str:
@@ -353,15 +372,16 @@ _MESSAGES: dict[int, Callable[[Result], str]] = {
     Reason.CONDITION_FAILED: _condition_message,
     Reason.NOT_FOUND: lambda _: NO_SUCH_KEY.message,
     Reason.WRONG_TYPE: lambda _: (
-        "the value is no counter: count under another key, or delete this one first"
+        "the value is not a counter: use another key, or delete this one first"
     ),
-    Reason.OUT_OF_RANGE: lambda _: "the counter would leave the signed 64-bit range",
+    Reason.OUT_OF_RANGE: lambda _: "the counter would overflow the signed 64-bit range",
     Reason.NO_SUCH_TRANSACTION: lambda _: (
         "the transaction is not open: it ended, was idle for a minute, or its leader changed"
     ),
     Reason.TXN_TOO_LARGE: lambda _: (
-        "a transaction has at most 256 operations, 1 MiB of keys and values, and writes 4 MiB of"
-        " values, those that get another time to live included; it stays open without this one"
+        "a transaction has at most 256 operations and 1 MiB of keys and values, and writes at "
+        "most 4 MiB, including values whose TTL changes; this operation was refused, and the "
+        "transaction stays open"
     ),
     Reason.TOO_MANY_TRANSACTIONS: lambda _: "this node has too many open transactions",
     Reason.INTERNAL: lambda _: "internal error: the log of the leader has the details",

@@ -122,7 +122,9 @@ class IdentityManager:
         try:
             write_sealed(self._path, {**basis._asdict(), "identity": identity}, sync_file)
         except DataDirectoryError as error:
-            logger.warning("the next start will not know the cluster's identity at once: %s", error)
+            logger.warning(
+                "cannot save the cluster identity, so the next start must wait for it: %s", error
+            )
 
 
 def _read_or_write(cluster_id: str, proposed: str) -> Script[Answer]:

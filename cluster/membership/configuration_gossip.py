@@ -43,7 +43,9 @@ class ConfigurationGossip:
     def hear(self, message: list[object]) -> None:
         """Passes on what is new, as its sender may not reach all. Raises MalformedMessageError."""
         if not len(message) % 2:
-            raise MalformedMessageError("a partition without its configuration")
+            raise MalformedMessageError(
+                "malformed configuration message: a partition has no configuration"
+            )
         told = [_decode(message[at], message[at + 1]) for at in range(1, len(message), 2)]
         self.tell([at for at, each in told if self._topology.learn_configuration(at, each)])
 
@@ -61,7 +63,7 @@ class ConfigurationGossip:
 
 def _decode(number: object, data: object) -> tuple[int, Configuration]:
     if not isinstance(number, int) or isinstance(number, bool) or not isinstance(data, bytes):
-        raise MalformedMessageError("configurations of an unknown form")
+        raise MalformedMessageError("malformed replica configuration message")
     try:
         return number, decode_configuration(data)
     except ValueError as error:

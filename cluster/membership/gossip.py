@@ -49,7 +49,7 @@ class PeerGossip:
                     own, now = self._topology.node_id, self._clock.monotonic()
                     self._timing.hear(teller, own, message[3], now)
             case _:
-                raise MalformedMessageError("news of an unknown form")
+                raise MalformedMessageError("malformed membership gossip message")
 
 
 def _row(row: object) -> "tuple[NodeId, tuple[Address, ...]]":
@@ -60,4 +60,4 @@ def _row(row: object) -> "tuple[NodeId, tuple[Address, ...]]":
             except AddressError as error:
                 raise MalformedMessageError(str(error)) from error
         case _:
-            raise MalformedMessageError("an address of an unknown form")
+            raise MalformedMessageError("malformed address in a gossip message")

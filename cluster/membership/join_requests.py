@@ -87,7 +87,7 @@ class JoinHandler:
         could be started, and would drop the names of machines."""
 
         def named(outcome: ChangeResult | Refusal) -> None:
-            why = outcome.message if isinstance(outcome, Refusal) else "it is being raised"
+            why = outcome.message if isinstance(outcome, Refusal) else "the upgrade is in progress"
             answer([WAIT, f"several processes on a machine need level {MACHINES}: {why}"])
 
         own_id = self._topology.node_id
@@ -97,16 +97,21 @@ class JoinHandler:
     def _unreachable(self, address: Address) -> str:
         """Why the two nodes could not dial each other; empty if they can."""
         own_id, own = self._topology.node_id, self._topology.own_peer_addresses[0]
-        again = f"restart node {own_id} with --peer-listen and an address that other nodes reach"
+        again = (
+            f"restart node {own_id} with --peer-listen and an address that other nodes can reach"
+        )
         if is_every_interface(own.host):
-            return f"node {own_id} knows no address of its own, only {own}: {again}"
+            return f"node {own_id} has no address to advertise, only the wildcard {own}: {again}"
         if is_this_machine(own.host) == is_this_machine(address.host):
             return ""
         if is_this_machine(own.host):
-            return f"node {own_id} has the loopback address {own}, this node {address}: {again}"
+            return (
+                f"node {own_id} has the loopback address {own}, but this node has {address}: "
+                f"{again}"
+            )
         return (
-            f"this node has the loopback address {address}, node {own_id} has {own}: give --listen"
-            " or --peer-listen an address that the other nodes reach"
+            f"this node has the loopback address {address}, but node {own_id} has {own}: set "
+            "--listen or --peer-listen to an address that the other nodes can reach"
         )
 
     def _other_release(self, guest: Identity) -> str:
@@ -118,7 +123,7 @@ class JoinHandler:
             listed = " and node ".join(map(str, old))
             return f"upgrade node {listed} to Flo {release_of(MEMBERS)} or newer first"
         if self._topology.document.is_held and self._directory.level < MEMBERS:
-            return "the upgrade is held: end it with `flo cluster upgrade --now` first"
+            return "the upgrade is held: finish it with `flo cluster upgrade --now` first"
         return ""
 
     def _member(self, document: MembershipDocument, applicant: JoinRequest) -> int:
@@ -141,13 +146,13 @@ class JoinHandler:
             remedy = "leave out --id" if applicant.node_id else "give this node its own address"
             return [REFUSED, f"node {node} is running: stop it first, or {remedy}"]
         if applicant.member and node not in document.siblings(own_id):
-            problem = f"node {node}, whose place this member would take, is of another machine"
+            problem = f"node {node}, which this member would replace, belongs to another machine"
             return [REFUSED, f"{problem}: run `flo cluster remove {node}` first"]
         if document.nodes[node].state == LEAVING:
-            return [WAIT, f"node {node}, whose place this node would take, is being removed"]
+            return [WAIT, f"node {node}, which this node would replace, is being removed"]
         if self._directory.is_new:
-            return [WAIT, f"node {own_id} has met no other node of its cluster yet"]
-        logger.info("node %d gets a new data directory, at %s", node, applicant.address)
+            return [WAIT, f"node {own_id} has not connected to any other node of its cluster yet"]
+        logger.info("node %d rejoins with a new data directory, at %s", node, applicant.address)
         # Before the first change, only the settings of the founders have addresses.
         nodes = {
             at: each._replace(address=each.address or self._address_of(at))
@@ -166,7 +171,9 @@ class JoinHandler:
         if changes.id_of_joined(document, incarnation):
             return document
         if self._member(document, applicant):
-            raise ChangeRefused(f"node {self._topology.node_id} has to learn the members first")
+            raise ChangeRefused(
+                f"node {self._topology.node_id} has not received the member list yet"
+            )
         if applicant.member:
             document = self._with_own_machine(document)
         address = str(applicant.address)
@@ -203,7 +210,7 @@ class JoinHandler:
             if self._directory.document is None:
                 self._directory.store_document(outcome.after)
         except DataDirectoryError as error:
-            answer([WAIT, f"node {self._topology.node_id} cannot store its members: {error}"])
+            answer([WAIT, f"node {self._topology.node_id} cannot store its member list: {error}"])
         else:
             answer(self._welcome(changes.id_of_joined(outcome.after, incarnation), outcome.after))
 

@@ -153,7 +153,7 @@ class Leadership:
             del self._drains[number]
         elif not len(partition.transactions) or (drain.is_urgent and now >= drain.until):
             del self._drains[number]
-            logger.debug("partition %d: leadership goes to node %d", number, drain.peer)
+            logger.debug("partition %d: transferring leadership to node %d", number, drain.peer)
             partition.group.transfer_leadership(drain.peer)
             self._request_turn(number)
         elif now >= drain.until:

@@ -71,8 +71,8 @@ class SyncPositionGossip:
             self._wait_until = self._devices.clock.monotonic() + wait_s
             if self._marks.is_copy:
                 logger.info(
-                    "the data directory is a copy, and may be an old one: this node votes when it"
-                    " has met all other nodes, or in %.0f s",
+                    "the data directory is a copy, and may be outdated: this node does not vote "
+                    "until it has connected to all other nodes, or for %.0f s",
                     wait_s,
                 )
         if level < SINCE_LEVEL:
@@ -117,9 +117,9 @@ class SyncPositionGossip:
         if mark.start_id != own.start_id and mark.last > own.first:
             self._marks.note_lost(mark.last)
             self.loss = (
-                f"node {sender} knows that this node had synced batch {mark.last} of its log, which"
-                f" ended with batch {own.first} at this start: the data directory is an old copy,"
-                " or its disk has lost writes"
+                f"node {sender} knows that this node had synced batch {mark.last} of its log, but "
+                f"the log ended with batch {own.first} at startup: the data directory is an old "
+                "copy, or its disk has lost writes"
             )
 
     def _learn(self, sender: NodeId, mark: SyncPosition) -> None:
@@ -157,4 +157,4 @@ def _mark_of(row: object) -> SyncPosition:
         case [bytes(incarnation), int(start_id), int(first), int(last), *_]:
             if len(incarnation) == _INCARNATION_BYTES and start_id >= 0 and 0 <= first <= last:
                 return SyncPosition(incarnation, start_id, first, last)
-    raise MalformedMessageError("a log mark of an unknown form")
+    raise MalformedMessageError("malformed log position message")

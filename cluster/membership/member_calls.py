@@ -164,14 +164,14 @@ def _step(
 
 def _mistake_in(order: wire.MembersChange) -> str | None:
     if order.kind not in _AUDITED:
-        return f"there is no change of kind {order.kind}"
+        return f"unknown kind of membership change: {order.kind}"
     kind = operator_commands.FOR_ONE_NODE.get(order.kind, order.kind)
     if bool(order.node) != (kind in (wire.REMOVE, wire.DRAIN, wire.UNDRAIN)):
-        return "a removal and a drain name one node, and other changes none"
+        return "a removal or drain requires one node id, and other changes accept none"
     if bool(order.replication or order.zones) != (order.kind == wire.SET):
-        return "only a change of settings has a replication or zones, and it needs one of them"
+        return "a settings change requires replication or zones, and other changes accept neither"
     if len({each[0] for each in order.zones}) < len(order.zones):
-        return "a node is given two zones: name each node once"
+        return "a node is assigned two zones: list each node once"
     for _, zone in order.zones:
         problem = wire.zone_problem(zone.decode(errors="surrogateescape"))
         if problem is not None:

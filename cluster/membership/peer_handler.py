@@ -250,7 +250,7 @@ class NodePeerHandler:
                 self._forwarding.unheard.discard(node_id)
                 self._dispatcher.peer_changed()
             return
-        raise MalformedMessageError(f"message of kind {kind!r}")
+        raise MalformedMessageError(f"unexpected message of kind {kind!r}")
 
     def _ignores(self, kind: int) -> bool:
         """Without pre-votes, a replica neither starts an election nor helps to start one."""

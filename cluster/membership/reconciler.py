@@ -71,7 +71,7 @@ class MembershipReconciler:
         self._is_changing = False
         if isinstance(outcome, Refusal):
             self._look_at = begun_at + _AGAIN_S
-            logger.debug("the members are not changed yet: %s", outcome.message)
+            logger.debug("the membership change is postponed: %s", outcome.message)
 
     def _own_change(self) -> Change | None:
         """What this node's settings say of it, where the document says something else."""

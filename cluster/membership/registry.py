@@ -42,7 +42,7 @@ _REFRESH_S: Final = 1.0
 _TOO_LARGE: Final = Refusal(
     Reason.CONDITION_FAILED,
     Ran.NO,
-    f"the plan would take more than {DATA_BYTES_MAX} bytes: lower the replication first",
+    f"the replica placement plan would exceed {DATA_BYTES_MAX} bytes: lower the replication first",
 )
 
 
@@ -204,10 +204,12 @@ class Registry:
         if max(after.level, self.level) >= needed:
             return after
         if not change.may_raise_level:
-            raise ChangeRefused(f"it waits for level {needed}")
+            raise ChangeRefused(
+                f"this change must wait until the cluster is upgraded to level {needed}"
+            )
         lacking = self._upgrade.lacking(needed)
         if lacking is None and after.is_held:
-            lacking = "the upgrade is held: end it with `flo cluster upgrade --now` first"
+            lacking = "the upgrade is held: finish it with `flo cluster upgrade --now` first"
         if lacking is not None:
             raise ChangeRefused(lacking)
         return after._replace(level=needed)

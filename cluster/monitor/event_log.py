@@ -166,7 +166,7 @@ class EventLogger:
             self._founding = False
             # A node that turns out to replace a lost one has given up its founding replicas.
             if self._waits_for and looks and not self._learning:
-                logger.info("enough nodes are there: the cluster is bootstrapped")
+                logger.info("enough nodes are connected: the cluster is bootstrapped")
             return
         missing = [
             f"node {each.node_id} ({each.address})"
@@ -178,7 +178,7 @@ class EventLogger:
         names = _and(missing)
         if names != self._waits_for or now >= self._wait_said_at + _WAIT_EVERY_S:
             self._waits_for, self._wait_said_at = names, now
-            logger.info("waiting for %s to found the cluster", names)
+            logger.info("waiting for %s to bootstrap the cluster", names)
 
     # --- partitions ---
 
@@ -215,18 +215,18 @@ class EventLogger:
         own, new, old = self._topology.node_id, now.leader, before.leader
         if new != own:
             instead = f" instead of {'this node' if old == own else f'node {old}'}" if old else ""
-            lost = "; this node stood for election, too" if now.elections > before.elections else ""
+            lost = "; this node was also a candidate" if now.elections > before.elections else ""
             return f"%s: led by node {new}{' again' if new == old else instead}{lost}"
         if old == own:
             why = "elected again"
         elif not old:
             why = "there was no leader"
         elif now.was_handed_over:
-            why = f"node {old} handed over"
+            why = f"node {old} transferred leadership"
         elif not self._connected(old) or self._was_lost(old):
             why = f"the connection to node {old} was lost"
         else:
-            why = f"node {old} was silent"
+            why = f"node {old} stopped responding"
         return f"%s: led by this node ({why})"
 
     def _was_lost(self, node: NodeId) -> bool:
@@ -241,8 +241,8 @@ class EventLogger:
         done = (self._learning | (present - self._seen.keys())) & (present - copied)
         for text, numbers in (
             ("%s: the replica on this node is deleted", self._seen.keys() - present),
-            ("%s: this node gets a copy", copied - self._learning),
-            ("%s: the copy on this node has caught up", done),
+            ("%s: this node is receiving a replica", copied - self._learning),
+            ("%s: the replica on this node has caught up", done),
         ):
             if numbers:
                 logger.info(text, _partitions(numbers))

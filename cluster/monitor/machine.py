@@ -35,7 +35,7 @@ class MachineMonitor:
             # A member that leaves ends at any moment, and the machine goes on without it.
             if node != self._topology.node_id and (record is None or record.state == LEAVING):
                 continue
-            issues = cast("Parts", answer[0]) if answer else ("it does not answer",)
+            issues = cast("Parts", answer[0]) if answer else ("the member does not respond",)
             found += [f"node {node}: {each}" for each in issues]
         return found
 

@@ -17,7 +17,7 @@ logger = logging.getLogger("flo.node")
 
 _STATES: Final = {
     ACTIVE: "node %d is no longer drained",
-    DRAINING: "node %d is drained: other nodes take over what it leads",
+    DRAINING: "node %d is drained: other nodes take over leadership of its partitions",
     LEAVING: "node %d is being removed: its replicas move to other nodes",
 }
 _MOVES_EVERY_S: Final = 30.0
@@ -51,7 +51,7 @@ class MembershipLogger:
         moves = moves_in_words(present_plan(self._topology).moving)
         if not moves:
             self._is_moving, self._said = False, ""
-            logger.info("the plan is reached: all replicas are in their places")
+            logger.info("rebalancing is complete: all replicas are on their planned nodes")
         elif now >= self._say_at:
             self._say_at = now + _MOVES_EVERY_S
             line = "; ".join(moves[:_MOVES_MAX]) + ("; and others" if moves[_MOVES_MAX:] else "")

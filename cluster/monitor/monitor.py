@@ -213,7 +213,7 @@ class Monitor:
     def _unready(self, now: float) -> dict[int, str]:
         self._level.look(now)
         topology = self._sources.topology
-        unready = dict.fromkeys(self._lacking(), "this node is still getting its copy")
+        unready = dict.fromkeys(self._lacking(), "this node is still receiving its replica")
         for number, partition in self._parts.partitions.items():
             group = partition.group
             is_kept = topology.node_id in topology.document.plan[number].nodes
@@ -223,7 +223,7 @@ class Monitor:
             if not self._level.has_leader(partition):
                 unready[number] = "this node knows no leader"
             elif not self._level.is_level(number, now):
-                unready[number] = "this node has not been level with the leader for five seconds"
+                unready[number] = "this node has been behind the leader for five seconds"
         return dict(sorted(unready.items()))
 
     def _find_issues(self, now: float) -> list[str]:

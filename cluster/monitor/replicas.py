@@ -203,7 +203,11 @@ class PlanWatch:
         failure = parts.members.hosting.failure
         if not reached or not (failure or now - self._since > STALLED_S):
             return vitals._replace(uncopied=(), copy_problem="")
-        why = f"it cannot create a replica ({failure})" if failure else "it receives nothing"
+        why = (
+            f"the node cannot create a replica ({failure})"
+            if failure
+            else "the node is not receiving any data"
+        )
         return vitals._replace(uncopied=tuple([each[0] for each in reached]), copy_problem=why)
 
 

@@ -50,7 +50,7 @@ class SlowCommandWatch:
 def _summary(words: "Words") -> str:
     """The name with the first key, or with the SHA of a script. Other words may be secrets."""
     row = find(words)
-    assert row is not None, "the door has sent this command"
+    assert row is not None, "expected a command that the Redis protocol handler has validated"
     name = row.name.upper().replace("|", " ")
     if name in ("EVAL", "EVAL_RO"):
         return f"{name} {sha1(words[1], usedforsecurity=False).hexdigest()}"

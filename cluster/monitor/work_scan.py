@@ -173,7 +173,7 @@ class WorkScan:
         if progress.get("is_paused"):
             return ""
         if progress.get("error"):
-            return "its code fails at an event"
+            return "its handler fails on an event"
         # Some of Ironflow's runners take no lease: only `feeds` shows them.
         if not progress.get("holder") and (progress.get("feeds") or not progress.get("epoch")):
             return ""

@@ -179,11 +179,11 @@ class EntryApplier:
 
     def _note_full(self, error: StoreFull) -> None:
         if not self.disk_full:
-            logger.error("partition %d stops applying: %s", self._partition_id, error)
+            logger.error("partition %d stops applying log entries: %s", self._partition_id, error)
         self.disk_full, self.map_full = True, isinstance(error, MapFull)
         self._again_at = self._clock.monotonic() + _AGAIN_S
 
     def _note_space(self) -> None:
         if self.disk_full:
-            logger.info("partition %d applies again", self._partition_id)
+            logger.info("partition %d has resumed applying log entries", self._partition_id)
         self.disk_full = self.map_full = False

@@ -24,9 +24,9 @@ def tell_of(partition: int, error: BaseException, failure: Failure | None) -> st
     consequence."""
     what = described(error) if failure is None else failure.reason
     logger.critical(
-        "partition %d: this replica stops, the node's others continue: %s. Nothing was deleted;"
-        " keep the data directory for inspection%s",
-        *(partition, what, "" if failure is None else ". `flo doctor` says what helps"),
+        "partition %d: this replica stops, and the node's other replicas continue: %s. Nothing "
+        "was deleted; keep the data directory for inspection%s",
+        *(partition, what, "" if failure is None else ". Run `flo doctor` for repair steps"),
         exc_info=error if failure is None else failure.error,
     )
     return what

@@ -462,7 +462,9 @@ class Partition:
                     for waiter in proposed.waiters:
                         waiter.on_unknown()
                     self.replica.fail_at(entry.index, error)
-                assert len(answers) == len(proposed.waiters), "each command has one result"
+                assert len(answers) == len(proposed.waiters), (
+                    "expected exactly one result per command"
+                )
                 if self.space.budget.full or self.replica.quotas.namespaces:
                     self.space.note_applied(proposed.commands, answers)
                 for place, waiter in enumerate(proposed.waiters):
@@ -559,7 +561,7 @@ class Partition:
         """Ends what holds files or transactions of the store, since the node stops."""
         self.transfer.close()
         if self._has_long_work:
-            self.retire("the node stops")
+            self.retire("the node is stopping")
 
     def _break(self, error: BaseException) -> None:
         """Stops this replica after an error; the node and its other partitions go on."""

@@ -111,7 +111,9 @@ class Proposer:
             return False
         except (ValueError, OverflowError):
             # A bug, such as an entry too long for the log: nothing was appended.
-            logger.exception("partition %d: an entry was not proposed", self._group.config.group_id)
+            logger.exception(
+                "partition %d: failed to propose a log entry", self._group.config.group_id
+            )
             commands.refused(batch)
             for waiter in batch.waiters:
                 waiter.on_result((Reason.INTERNAL,))

@@ -47,8 +47,8 @@ BUGS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueErr
 
 DAMAGED_ROW: Final[Result] = (
     int(Reason.INTERNAL),
-    b"this request needs stored data that is damaged, and no replica has an intact copy:"
-    b" `flo doctor` says what helps",
+    b"this request needs stored data that is damaged, and no replica has an intact copy: run"
+    b" `flo doctor` for repair steps",
 )
 
 _OVERLAY_BUGS: Final = (*BUGS, AssertionError, CorruptState, RuntimeError, StoreFull)
@@ -379,7 +379,9 @@ class PartitionReads:
                 raise
             # An error in the overlay concerns this transaction only; damage to the state itself
             # will also stop the next read or command.
-            logger.exception("partition %d: a call of a transaction failed", self._partition_id)
+            logger.exception(
+                "partition %d: an operation in a transaction failed", self._partition_id
+            )
             return (Reason.INTERNAL,)
 
     def _answer(self, due: list[_ConfirmedReads]) -> list[_ConfirmedReads]:

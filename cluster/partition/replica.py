@@ -284,9 +284,11 @@ class Replica:
         space; call it again with the same entries later. After any other error the replica is
         unusable, since its memory and its store may differ; `failure` names the entry.
         """
-        assert self._usable, "this replica stopped at an error: open it again"
+        assert self._usable, "this replica stopped at an error and must be reopened"
         last_index = entries[-1].index
-        assert last_index <= durable_index, f"entry {last_index}, log synced to {durable_index}"
+        assert last_index <= durable_index, (
+            f"cannot apply entry {last_index}: the log is only synced to {durable_index}"
+        )
         if self._is_much_unstored():
             self.store()
         self._usable = False
@@ -354,7 +356,7 @@ class Replica:
 
     def digest_frozen(self) -> str:
         """Takes a short step; the last one returns the digest, all others ""."""
-        assert self._frozen is not None, "no state is frozen"
+        assert self._frozen is not None, "the state must be frozen before its digest is computed"
         return next(self._frozen)
 
     def thaw(self) -> None:
@@ -382,7 +384,7 @@ class Replica:
         Raises `StoreFull` if there is no space; reads still see the changes, and they stay in
         memory.
         """
-        assert self._usable, "this replica stopped at an error: open it again"
+        assert self._usable, "this replica stopped at an error and must be reopened"
         if self.stored_index == self._machine.applied_index:
             return
         if self.is_unstorable and self.unstored_bytes <= UNSTORABLE_BYTES_MAX:
@@ -411,7 +413,11 @@ class Replica:
         except Exception as error:
             if self.is_unstorable or not (self.is_degraded and isinstance(error, CorruptState)):
                 self._fail_to_store(error)
-            logger.error("changes stay in memory and in the log, since they meet damage: %s", error)
+            logger.error(
+                "cannot store changes in the damaged state file, so they stay in memory and in "
+                "the log: %s",
+                error,
+            )
             self._changes.move_to(self._begin_read())
             self._usable = self.is_unstorable = True
             return
@@ -433,7 +439,11 @@ class Replica:
             try:
                 self.store()
             except Exception as error:
-                logger.warning("last changes not stored, the next start replays them: %s", error)
+                logger.warning(
+                    "the last changes were not stored; the next start replays them from the log: "
+                    "%s",
+                    error,
+                )
         self.abandon()
 
     def abandon(self) -> None:
@@ -449,7 +459,7 @@ class Replica:
         Unless it is `whole`, the rows of sessions and of the state machine's numbers may be older:
         no query reads them, and they change with every entry.
         """
-        assert self._usable, "this replica stopped at an error: open it again"
+        assert self._usable, "this replica stopped at an error and must be reopened"
         self._finish(whole=whole)
         return _ReadScope(self._store.read(), self._changes, self._machine.stamp_ms)
 

@@ -40,7 +40,7 @@ class TimeSlicer:
 
     def start(self, work: Callable[[], None]) -> bool:
         """Runs the first slice; true if the work is done."""
-        assert not self.is_resting, "other work is under way"
+        assert not self.is_resting, "another time-sliced task is already in progress"
         idle = _idle_workers()
         if idle:
             worker = idle.pop()
@@ -55,7 +55,7 @@ class TimeSlicer:
     def resume(self) -> bool:
         """Runs the next slice; true if the work is done."""
         worker = self._worker
-        assert worker is not None, "no work rests"
+        assert worker is not None, "there is no suspended task to resume"
         self._until, self.is_resting = self._clock.monotonic() + SLICE_S, False
         worker.parent = getcurrent()
         worker.switch()
@@ -108,7 +108,7 @@ def _idle_workers() -> list[greenlet]:
 
 def _turn() -> greenlet:
     turn = getcurrent().parent
-    assert turn is not None, "a turn has begun the work"
+    assert turn is not None, "the time-sliced task has not been started"
     return turn
 
 

@@ -150,7 +150,7 @@ class SnapshotSender:
         size = sending.source.info.size
         if reply.offset > size:
             raise messages.MalformedMessageError(
-                f"node {peer} wants byte {reply.offset} of a snapshot of {size}"
+                f"node {peer} requested byte {reply.offset} of a snapshot of {size} bytes"
             )
         if sending.came_whole and reply.offset < size:
             # The follower received everything and could not use it: the stored snapshot may be
@@ -206,7 +206,7 @@ class SnapshotSender:
         if self.wants_snapshot or latest is None or latest.last_index < self._log.base_index:
             return []
         sending = self._sending[peer] = _OutgoingTransfer(self._snapshots.open(), now, self._config)
-        logger.info("node %d gets the snapshot of entry %d", peer, latest.last_index)
+        logger.info("sending node %d the snapshot of entry %d", peer, latest.last_index)
         return [self._piece(peer, sending, 0)]
 
     def _piece(self, peer: NodeId, sending: _OutgoingTransfer, count: int) -> Outgoing:

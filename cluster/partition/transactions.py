@@ -72,11 +72,14 @@ _UNKNOWN: Result = (Reason.NO_SUCH_TRANSACTION,)
 _TOO_LARGE: Result = (Reason.TXN_TOO_LARGE,)
 _NO_ROOM: Result = (
     Reason.TOO_MANY_TRANSACTIONS,
-    b"the open transactions of this node take 64 MiB already: try again when some have ended",
+    b"the open transactions of this node already use 64 MiB: try again when some have ended",
 )
 _OWN_CAS: Result = (
     Reason.CAS_MISMATCH,
-    b"the transaction has changed this key: it has no version before the commit",
+    (
+        b"version mismatch: the transaction has changed this key, which gets its new version "
+        b"only at the commit"
+    ),
 )
 
 _FIELDS: dict[int, tuple[type | tuple[type, ...], ...]] = {

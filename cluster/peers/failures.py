@@ -29,7 +29,7 @@ def failure_of(link: Link) -> Failure:
     if ours is not None:
         return Failure(source, f"refused by this node: {ours.message}", "refused")
     if theirs is not None:
-        return Failure(source, f"it refuses this node: {theirs.message}", "refused")
+        return Failure(source, f"the peer refuses this node: {theirs.message}", "refused")
     if link.error is not None:
         is_proof = isinstance(link.error, WrongProofError)
         return Failure(source, link.reason, "proof" if is_proof else "malformed")

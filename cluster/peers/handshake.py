@@ -165,13 +165,16 @@ class Handshake:
     def _receive_hello(self, frame: bytes) -> bytes:
         magic, version, role, flags, _ = _HELLO.unpack(frame)
         if magic != _MAGIC:
-            raise HandshakeError("it does not speak the peer protocol")
+            raise HandshakeError("the remote end does not use the peer protocol")
         if version != HANDSHAKE_VERSION:
             raise HandshakeError(
-                f"it speaks version {version} of the handshake, this node {HANDSHAKE_VERSION}"
+                f"the peer uses version {version} of the handshake, but this node uses "
+                f"{HANDSHAKE_VERSION}"
             )
         if role == self._role:
-            raise HandshakeError("it sent our own kind of greeting back")
+            raise HandshakeError(
+                "the peer's handshake claims the same role (client or server) as this node's"
+            )
         if bool(flags & _IS_LOCAL) != self.is_local:
             raise HandshakeError("one side is on a Unix socket, the other on TCP")
         accepts = self._role is Role.ACCEPTOR
@@ -206,7 +209,7 @@ class Handshake:
         try:
             peer = decode_identity(identity[:IDENTITY_BYTES])
         except IdentityError as error:
-            raise HandshakeError(f"it sent a bad identity: {error}") from error
+            raise HandshakeError(f"the peer sent a bad identity: {error}") from error
         if self.tls is not None or self.is_local:
             peer = with_supplement(peer, identity[IDENTITY_BYTES:])
         self.peer = peer
@@ -222,8 +225,8 @@ class Handshake:
             if hmac.compare_digest(proof, self._mac(secret, peer_role)):
                 return secret
         raise WrongProofError(
-            "it does not know the cluster secret of this node, or somebody has replayed, relayed or"
-            " changed its handshake"
+            "the peer does not know the cluster secret of this node, or its handshake was "
+            "replayed, relayed or modified"
         )
 
     def _refuse_clear(self, peer: Identity) -> PeerRefusal | None:
@@ -231,8 +234,8 @@ class Handshake:
             return None
         return PeerRefusal(
             RefusalCode.PROTOCOL_VERSION,
-            f"node {peer.node_id} knows level {peer.level} but offers no TLS: start it with a"
-            " released version of Flo",
+            f"node {peer.node_id} supports level {peer.level} but offers no TLS: start it with a "
+            "released version of Flo",
         )
 
     def _receive_verdict(self, frame: bytes) -> bytes:

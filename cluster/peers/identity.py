@@ -103,7 +103,7 @@ def decode_identity(data: bytes) -> Identity:
     cluster_id, incarnation, node_id, version, length, address, generation = _IDENTITY.unpack(data)
     text = address[:length].decode("ascii", errors="replace")
     if length > _ADDRESS_BYTES_MAX or not text.isascii() or not text.isprintable():
-        raise IdentityError("client address that is no printable text")
+        raise IdentityError("the client address is not printable text")
     return Identity(cluster_id.hex(), incarnation.hex(), node_id, version, text, generation)
 
 

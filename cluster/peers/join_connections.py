@@ -38,7 +38,7 @@ class IncomingJoin:
     def hear(self, _node_id: int, messages: list[Message]) -> None:
         identity = self._link.handshake.peer
         if self._has_asked or len(messages) > 1 or identity is None:
-            self._link.drop("a node that has not joined may ask once")
+            self._link.drop("a node that has not joined may send only one request per connection")
             return
         self._has_asked = True
         self._on_guest(identity, messages[0], self._answer)
@@ -92,7 +92,7 @@ class OutgoingJoin:
 
     def _hear(self, _node_id: int, messages: list[Message]) -> None:
         self.answer = messages[0]
-        self.link.drop("it has answered")
+        self.link.drop("the join request has been answered")
 
 
 def _accept(_identity: Identity) -> PeerRefusal | None:

@@ -149,7 +149,7 @@ class Link(asyncio.Protocol):
         self._decoder.drop_parts()
         self._memory.release(self)
         if not self.reason:
-            self.reason = str(exc) if exc is not None else "it closed the connection"
+            self.reason = str(exc) if exc is not None else "the peer closed the connection"
         self._events.link_closed(self)
         self.closed.set()
 
@@ -172,7 +172,7 @@ class Link(asyncio.Protocol):
             self._queued_bytes = 0
         self._queued_bytes += len(packed)
         if self._queued_bytes > self._room_bytes:
-            self.drop(f"more than {self._limits.unsent_bytes_max} bytes wait for it")
+            self.drop(f"more than {self._limits.unsent_bytes_max} bytes are queued for the peer")
             return False
         self.queue.append(packed)
         return True
@@ -220,7 +220,7 @@ class Link(asyncio.Protocol):
         self._silent_ticks = 0 if self._heard else self._silent_ticks + 1
         self._heard = False
         if self._silent_ticks >= self._limits.silent_ticks_max:
-            self.drop("nothing was heard of it for too long")
+            self.drop("timed out waiting for data from the peer")
             return
         if self._decoder.unconfirmed:
             self._continue_parts()

@@ -36,7 +36,7 @@ _ROOM_SHARE: Final = 8
 _YOUNG_TICKS: Final = 10
 """A connection that replaces one of this age was dialed at the same time from the other side."""
 _MINUTE_TICKS: Final = 120
-_REMOVED: Final = "it was removed from the cluster"
+_REMOVED: Final = "the peer was removed from the cluster"
 _NEWS_TICKS: Final = 2
 _NEWS_LEVEL: Final = 6
 """The first level whose programs know the kind of message that `news` returns."""
@@ -229,7 +229,7 @@ class PeerNetwork:
             return False
         if len(packed) > self._message_bytes_max:
             raise MessageTooLargeError(
-                f"message of {len(packed)} bytes for node {node_id}: the frame limit leaves "
+                f"message of {len(packed)} bytes for node {node_id} exceeds the limit of "
                 f"{self._message_bytes_max} (frame_bytes_max)"
             )
         if not link.queue:
@@ -256,8 +256,8 @@ class PeerNetwork:
             return "this node is stopping"
         if self._config.secret is None and not (link.handshake.is_local or is_loopback(link.host)):
             return (
-                "it is not on the loopback interface, and without a cluster secret no other peer "
-                "is accepted: give all nodes the same secret file"
+                "the peer is not on the loopback interface, and remote peers require a cluster "
+                "secret: use the same secret file on all nodes"
             )
         unauthenticated = sum(not (other.node_id or other.expected_id) for other in self._open)
         if not link.expected_id and unauthenticated > self._config.unauthenticated_max:
@@ -271,17 +271,21 @@ class PeerNetwork:
             link.deadline.cancel()
         if node_id == GUEST and self.on_guest is not None:
             link.on_messages = IncomingJoin(link, self.on_guest).hear
-            link.deadline = self._timers.call_later(VISIT_S, lambda: link.drop("its time is up"))
+            link.deadline = self._timers.call_later(
+                VISIT_S, lambda: link.drop("the joining node's connection timed out")
+            )
             return
         self._failed_dials.pop(node_id, None)
         old = self._links.get(node_id)
         if old is not None and self._crossed(old, link):
-            link.drop("the node with the higher id has dialed at the same time")
+            link.drop(
+                "duplicate connection: the node with the higher id connected at the same time"
+            )
             return
         if old is not None:
             # The peer has given up the old connection. Its remaining messages must not follow newer
             # ones.
-            old.drop("a newer connection has replaced it")
+            old.drop("replaced by a newer connection")
             self._report_loss(old)
         self._links[node_id] = link
         link.on_part = self.on_part
@@ -360,7 +364,7 @@ class PeerNetwork:
             return (
                 None
                 if is_welcome
-                else PeerRefusal(RefusalCode.UNKNOWN_NODE, "no node has the id 0")
+                else PeerRefusal(RefusalCode.UNKNOWN_NODE, "node id 0 is invalid")
             )
         refused = self._handler.verify(identity)
         if refused is not None:
@@ -403,7 +407,7 @@ class PeerNetwork:
             if not connected and link in self._open:
                 # If cancelled between connection_made and its own return, uvloop's
                 # create_connection closes the connection without calling connection_lost.
-                link.drop("the attempt to connect was given up")
+                link.drop("the connection attempt was cancelled")
                 link.connection_lost(None)
         return link
 

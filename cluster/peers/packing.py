@@ -69,5 +69,7 @@ def unpack_messages(packed: bytes | memoryview) -> list[Message]:
         raise PackingError("not a list of messages")
     for message in cast("list[object]", messages):
         if type(message) is not list or not message or type(cast("Message", message)[0]) is not int:
-            raise PackingError("a message is not a list that begins with its kind")
+            raise PackingError(
+                "malformed peer message: expected a list that begins with the message kind"
+            )
     return cast("list[Message]", messages)

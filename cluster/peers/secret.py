@@ -61,15 +61,15 @@ def _problem(content: bytes, *, is_cluster_secret: bool) -> str:
     used = secret_lines(content) if is_cluster_secret else key_lines(content)
     if not are_keys([b"".join(values)]) and are_keys(used):
         return (
-            f"it has fewer than {SECRET_LENGTH_MIN} characters outside of comments, so lines that"
-            " begin with # count as secret: if they can be guessed, change to a secret from"
-            " `openssl rand -hex 32`"
+            f"the file has fewer than {SECRET_LENGTH_MIN} characters outside of comments, so "
+            "lines that begin with # count as secret: if they can be guessed, change to a secret "
+            "from `openssl rand -hex 32`"
         )
     if len(values) > 1 == len(used):
         return (
-            "its lines count as one secret, because one of them has spaces, begins with ----- or"
-            f" has fewer than {SECRET_LENGTH_MIN} bytes: join them into one line before you add"
-            " another secret"
+            "the file's lines count as one secret, because one of them has spaces, begins with "
+            f"----- or has fewer than {SECRET_LENGTH_MIN} bytes: join them into one line before "
+            "you add another secret"
         )
     if len(values) > 1 and any(line.startswith((b"// ", b"; ", b"--")) for line in values):
         return (

@@ -39,11 +39,11 @@ class Tls:
         except ssl.SSLWantReadError:
             return self._outgoing.read()
         except ssl.SSLError as error:
-            raise TlsError(f"its TLS handshake failed ({_reason(error)})") from error
+            raise TlsError(f"the TLS handshake failed ({_reason(error)})") from error
         if not self.digest:
             presented = self._session.getpeercert(binary_form=True)
             if not presented:
-                raise TlsError("it presented no certificate")
+                raise TlsError("the peer presented no certificate")
             self.digest = sha256(presented).digest()
         self.is_ready = True
         return self._outgoing.read()
@@ -71,12 +71,14 @@ class Tls:
             while incoming.pending:
                 piece = self._session.read(_RECORD_BYTES)
                 if not piece:
-                    raise TlsError("it ended TLS")
+                    raise TlsError("the peer closed the TLS session")
                 pieces.append(piece)
         except ssl.SSLWantReadError:
             pass  # The last record is incomplete.
         except ssl.SSLError as error:
-            raise TlsError(f"a TLS record was changed on the way ({_reason(error)})") from error
+            raise TlsError(
+                f"a TLS record was corrupted or modified in transit ({_reason(error)})"
+            ) from error
         return b"".join(pieces)
 
 

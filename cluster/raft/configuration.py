@@ -57,11 +57,11 @@ def encode_configuration(configuration: Configuration) -> bytes:
 def decode_configuration(data: bytes) -> Configuration:
     """Raises ValueError."""
     if len(data) < _HEAD.size:
-        raise ValueError("a configuration without its head")
+        raise ValueError("a Raft configuration with a truncated header")
     term, entry, plan, voters, learners = _HEAD.unpack_from(data)
     if len(data) != _HEAD.size + (voters + learners) * _REPLICA.size:
-        raise ValueError("a configuration of another length than its head says")
+        raise ValueError("a Raft configuration whose length does not match its header")
     replicas = tuple([ReplicaId(*each) for each in _REPLICA.iter_unpack(data[_HEAD.size :])])
     if not voters or len({each.node for each in replicas[:voters]}) != voters:
-        raise ValueError("a configuration without voters, or with two on one node")
+        raise ValueError("a Raft configuration without voters, or with two replicas on one node")
     return Configuration(replicas[:voters], replicas[voters:], plan, term, entry)

@@ -139,7 +139,9 @@ class RaftGroup:
         members = self.members
         is_safe = members.is_one_step(step.voters) and members.own in step.voters
         if not self.may_reconfigure or not is_safe:
-            raise NotNowError(f"{members.current} cannot be followed by {step}")
+            raise NotNowError(
+                f"the Raft configuration cannot change from {members.current} to {step}"
+            )
         new = Configuration(step.voters, step.learners, plan, self.term, self.last_index + 1)
         self.propose(encode_configuration(new), CONFIGURATION_KIND)
 

@@ -236,13 +236,17 @@ class InboundFilter:
             self._election.voted(self._clock.monotonic(), peer)
             self.report(cast(int, term), f"voted for node {peer}: its log is up to date")
         else:
-            raise InvariantBrokenError(f"the core sends {kind!r}, which is not used")
+            raise InvariantBrokenError(
+                f"the Raft library sent an unexpected message of kind {kind!r}"
+            )
 
     def _reply_to_append(self, peer: NodeId, message: Mapping[str, object]) -> None:
         # Rows 3 and 4: the core's reply has no term and no reference to the message it answers.
         append = self._handling
         if append is None:
-            raise InvariantBrokenError("the core answers an append_entries that never came")
+            raise InvariantBrokenError(
+                "the Raft library replied to an append_entries that was never received"
+            )
         next_index = cast(int, message["next_node_idx"])
         reset, success = bool(message["reset"]), bool(message["success"])
         if reset and not self._has_room(self._config.message_bytes, self._clock.monotonic()):

@@ -46,9 +46,9 @@ class CoreJournal:
             )
         if applied_index < log.base_index:
             raise InvariantBrokenError(
-                f"the state has applied entry {applied_index}, the log goes on after"
-                f" {log.base_index}: the snapshot between them is missing. If it cannot be"
-                " restored, start this node on an empty data directory"
+                f"the state has applied entry {applied_index}, but the log starts after "
+                f"{log.base_index}: the snapshot between them is missing. If it cannot be "
+                "restored, start this node on an empty data directory"
             )
 
     def add(self, command: bytes, idx: int, term: int) -> None:

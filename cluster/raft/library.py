@@ -143,7 +143,7 @@ class PySyncObjAdapter(SyncObj):
     def _applyCommand(
         self, command: bytes, callback: object, commandType: int | None = None
     ) -> None:
-        raise InvariantBrokenError("the core's own command queue is not used")
+        raise InvariantBrokenError("the Raft library's own command queue must not be used")
 
     def _SyncObj__applyLogEntries(self) -> bool:
         """Rows 20, 21, 24, 30: the group applies entries itself, in limited batches, once they are
@@ -151,14 +151,14 @@ class PySyncObjAdapter(SyncObj):
         return False
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> object:
-        raise InvariantBrokenError("the core applies nothing")
+        raise InvariantBrokenError("the Raft library must not apply entries itself")
 
     def _SyncObj__changeCluster(self, request: object) -> bool:
         """Rows 7-9: the group has configuration entries of its own."""
         return False
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:
-        raise InvariantBrokenError("the core's dump files are not used")
+        raise InvariantBrokenError("the Raft library's dump files must not be used")
 
     def _SyncObj__tryLogCompaction(self) -> None:
         """Rows 10-13, 27: snapshots and compaction are made elsewhere."""

@@ -186,12 +186,12 @@ def decode_append(fields: list[object]) -> Append:
         entry_term, data = _number(flat[position]), flat[position + 1]
         index += 1
         if not last_term <= entry_term <= term:
-            raise MalformedMessageError(f"entry {index} has term {entry_term}")
+            raise MalformedMessageError(f"entry {index} has the invalid term {entry_term}")
         if not isinstance(data, bytes) or not data:
-            raise MalformedMessageError(f"entry {index} is of no known kind")
+            raise MalformedMessageError(f"entry {index} has an unknown kind")
         kind = data[0]
         if kind != COMMANDS_KIND and kind not in _ENTRY_KINDS:
-            raise MalformedMessageError(f"entry {index} is of no known kind")
+            raise MalformedMessageError(f"entry {index} has an unknown kind")
         if kind == LEVEL_KIND:
             level = max(level, decode_level(data[1:])[0])
         elif kind == CONFIGURATION_KIND:
@@ -207,7 +207,9 @@ def _check_configuration(data: bytes, index: int, term: int) -> None:
     except ValueError as error:
         raise MalformedMessageError(f"entry {index} is {error}") from error
     if configuration.entry != index or configuration.term != term:
-        raise MalformedMessageError(f"entry {index} is the configuration of another entry")
+        raise MalformedMessageError(
+            f"entry {index} contains a Raft configuration with a different log index"
+        )
 
 
 def take_number(fields: list[object], count: int) -> int:
@@ -220,7 +222,7 @@ def decode_append_reply(fields: list[object]) -> AppendReply:
     term, sequence, next_index = _number(fields[0]), _number(fields[1]), _number(fields[2])
     reset, success, applied_index = _flag(fields[3]), _flag(fields[4]), _number(fields[5])
     if next_index < 1:
-        raise MalformedMessageError("next index 0 in a reply")
+        raise MalformedMessageError("invalid next index 0 in an append_entries reply")
     return AppendReply(term, sequence, next_index, reset, success, applied_index=applied_index)
 
 
@@ -262,11 +264,11 @@ def decode_snapshot(fields: list[object]) -> SnapshotChunk:
     term, last_index, last_term, size, offset = _numbers(fields[:-2], 5)
     digest, data = fields[-2:]
     if type(digest) is not bytes or type(data) is not bytes or len(digest) != _DIGEST_BYTES:
-        raise MalformedMessageError("a piece of a snapshot without its digest and bytes")
+        raise MalformedMessageError("a snapshot chunk lacks its digest or data")
     if not last_index or last_term > term or not offset + len(data) <= size <= _SNAPSHOT_BYTES_MAX:
         raise MalformedMessageError(
-            f"bytes {offset} to {offset + len(data)} of a snapshot of {size}, entry {last_index}"
-            f" of term {last_term}"
+            f"invalid snapshot chunk: bytes {offset} to {offset + len(data)} of {size}, entry "
+            f"{last_index} of term {last_term}"
         )
     return SnapshotChunk(term, last_index, last_term, size, offset, digest, data)
 
@@ -296,13 +298,13 @@ def _number(field: object) -> int:
         number: int = field
         if number >= 0 and not number >> _INDEX_BITS:
             return number
-    raise MalformedMessageError(f"{field!r} is no term, index or sequence")
+    raise MalformedMessageError(f"{field!r} is not a valid term, index or sequence number")
 
 
 def _flag(field: object) -> bool:
     if isinstance(field, bool):
         return field
-    raise MalformedMessageError(f"{field!r} is no flag")
+    raise MalformedMessageError(f"{field!r} is not a boolean")
 
 
 def _is_list(value: object) -> TypeGuard[list[object]]:

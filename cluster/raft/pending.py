@@ -40,7 +40,9 @@ class PendingTable(Generic[T]):
             return None
         position, waiter = self._waiting.popleft()
         if position.term != term or position.index != index:
-            raise InvariantBrokenError(f"{position} waited while entry {index} was applied")
+            raise InvariantBrokenError(
+                f"the proposal at {position} was still pending when entry {index} was applied"
+            )
         return waiter
 
     def peek(self, index: int) -> T | None:

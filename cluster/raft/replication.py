@@ -345,7 +345,9 @@ class Replication:
     def _encode(self, first: int, flat: list[object], commit: int, term: int) -> tuple[object, ...]:
         previous_term = self._log.term_at(first - 1)
         if previous_term is None:
-            raise InvariantBrokenError(f"entry {first - 1}, which a follower needs, is not here")
+            raise InvariantBrokenError(
+                f"entry {first - 1}, which a follower needs, is not in the leader's log"
+            )
         return APPEND, self._group_id, term, self._sequence, commit, first - 1, previous_term, flat
 
     def _acknowledge(self, follower: Follower, index: int) -> None:

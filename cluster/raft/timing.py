@@ -81,7 +81,7 @@ class Timing:
                 self._peers[teller] = peer
                 self._find_farthest()
             case _:
-                raise MalformedMessageError("timing of an unknown form")
+                raise MalformedMessageError("malformed peer timing message")
 
     def forget(self, node: NodeId) -> None:
         """Notes a lost connection: the next may come from another machine or release."""
@@ -132,7 +132,7 @@ def _echo(echo: object) -> tuple[NodeId, int]:
         case [int(node), int(reading), *_]:
             return node, reading
         case _:
-            raise MalformedMessageError("an echo of an unknown form")
+            raise MalformedMessageError("malformed round-trip probe message")
 
 
 def _micros(seconds: float) -> int:

@@ -43,7 +43,7 @@ class NotLeaderError(Exception):
     """
 
     def __init__(self, leader: NodeId) -> None:
-        super().__init__("not the leader" + (f"; node {leader} is" if leader else ""))
+        super().__init__("not the leader" + (f"; node {leader} is the leader" if leader else ""))
         self.leader = leader
 
 

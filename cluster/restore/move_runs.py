@@ -158,7 +158,7 @@ def _put_outside(namespace: bytes, run_id: bytes, gate: int, context: Context) -
 
 def _set_lane(name: _Name, old: flow_control.FlowControlState, context: Context) -> None:
     function = context.functions.get(context.txn, function_key(*name))
-    assert function is not None, "each function is defined in its home"
+    assert function is not None, "the function must be defined in the partition that owns it"
     lane = flow_control.read_lane(context.txn, function.number + old.key[len(function.number) :])
     lane.next_ms = max(lane.next_ms, old.next_ms)
     if old.forget_ms > lane.forget_ms:

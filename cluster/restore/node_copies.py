@@ -88,8 +88,8 @@ class NodeCopies:
             raise BackupError(f"{option}: these directories have no {_named([number])}")
         if entry > copies[0].last:
             raise BackupError(
-                f"{option}: the log of {_named([number])} ends with entry {copies[0].last}; check"
-                " the number, and give the directories of all nodes"
+                f"{option}: the log of {_named([number])} ends with entry {copies[0].last}; check "
+                "the number, and pass the directories of all nodes"
             )
         for copy in copies:
             copy.end = min(copy.last, entry - 1)
@@ -127,7 +127,9 @@ class NodeCopies:
             found = [CopyExtent(*each) for each in note["found"]]
             for number in note["states"]:
                 if states.resume(number) is None:
-                    raise BackupError(f"{states.folder_of(number)} is lost: run the command again")
+                    raise BackupError(
+                        f"{states.folder_of(number)} is missing or unusable: run the command again"
+                    )
         else:
             found = self._build_all(states, advance)
             _write_note(path, {"found": found, "states": list(states.replicas)})
@@ -157,8 +159,8 @@ class NodeCopies:
             return
         if wal.last_batch < marked_batch(node.path):
             self._warn(
-                f"the log of {node.path} has lost its end: acknowledged writes are missing unless"
-                " another directory has them. Its states may have some, which --salvage saves"
+                f"the log of {node.path} is truncated: acknowledged writes are missing unless "
+                "another directory has them. --salvage may recover some from its state files"
             )
             if self._may_salvage and len(self._nodes) == 1:
                 return
@@ -253,9 +255,9 @@ class NodeCopies:
         if holders:
             text += f"add the directory of node {' or '.join(map(str, sorted(holders)))}, "
         text += "save the readable rows with --salvage, " * bool(troubles)
-        instead = " in place of --stop-before" * bool(self._stop_before.keys() & missing)
+        instead = " instead of --stop-before" * bool(self._stop_before.keys() & missing)
         raise BackupError(
-            f"{text}restore a backup, or give up that data with --allow-empty{instead}"
+            f"{text}restore a backup, or discard that data with --allow-empty{instead}"
         )
 
     def _warn_of_troubles(self) -> None:
@@ -275,8 +277,8 @@ def _check_one_cluster(nodes: Sequence[NodeFiles]) -> None:
         is_foreign = any(known.setdefault(k, v) != v for k, v in node.known_nodes().items())
         if is_foreign or node.founding != nodes[0].founding:
             raise BackupError(
-                f"{node.path} is of another cluster than {nodes[0].path}, or was emptied: leave one"
-                " of them out"
+                f"{node.path} belongs to another cluster than {nodes[0].path}, or was emptied: "
+                "omit one of them"
             )
 
 
@@ -303,7 +305,7 @@ def _damage_or_raise(states: States, copy: NodeReplica, error: Exception) -> str
     applied: a copy that lacks it would drop it unasked."""
     replica, name = states.replicas.get(copy.number), _name(copy.number)
     failure = None if replica is None else replica.failure
-    damaged = f"{copy.node.path} leads to a damaged state"
+    damaged = f"{copy.node.path} restores to a damaged state"
     if failure is None:
         if not isinstance(error, (CorruptState, UnknownCommand)):
             raise error

@@ -94,7 +94,7 @@ class NodeFiles:
                 if isinstance(damage := error.__cause__, WalDamaged):
                     return self.open_log((damage.file, damage.offset)), str(error)
             return None, str(error)
-        return wal, f"the log of {self.path} has lost its end" * (
+        return wal, f"the log of {self.path} is truncated" * (
             wal.last_batch < marked_batch(self.path)
         )
 
@@ -150,7 +150,7 @@ class _ReadOnlyStorage:
         return _ReadOnlyFile(DiskFile(os.open(self._folder / name, os.O_RDONLY)), end)
 
     def create(self, name: str) -> File:
-        raise FileNotFoundError(2, "it has no log", str((self._folder / name).parent))
+        raise FileNotFoundError(2, "the directory has no log", str((self._folder / name).parent))
 
     def list(self) -> builtins.list[str]:
         return sorted(

@@ -22,7 +22,10 @@ def merged_keyrings(nodes: Sequence[Path], warn: Callable[[str], None]) -> list[
         try:
             found += cast("list[str]", read_sealed(path)["keys"]) if path.exists() else []
         except DataDirectoryError:
-            warn(f"{path} cannot be read: secrets of functions need the key they were set under")
+            warn(
+                f"{path} cannot be read: function secrets can be decrypted only with the key that "
+                "encrypted them"
+            )
     return list(dict.fromkeys(found))
 
 
@@ -36,7 +39,10 @@ def update_keys(states: States, nodes: Sequence[Path], warn: Callable[[str], Non
         try:
             tables += [table_of_json(read_sealed(path))] if path.exists() else []
         except DataDirectoryError:
-            warn(f"{path} cannot be read: clients need a key; --secret-file can create one")
+            warn(
+                f"{path} cannot be read: clients need an API key; create one with `flo key "
+                "create` and --secret-file"
+            )
             is_unreadable = True
     newest = max(tables, key=lambda each: each.version)
     if is_unreadable and not newest.is_closed:

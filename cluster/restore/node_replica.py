@@ -20,7 +20,7 @@ from cluster.upkeep.damage import state_folder
 from flo._backup.files import BackupError, DamagedError, quiet, verified_blocks
 from flo._util.system import read_boot_id
 
-_UNFINISHED = "has not finished its copy"
+_UNFINISHED = "has not finished receiving its replica"
 
 
 class NodeReplica:
@@ -98,7 +98,10 @@ class NodeReplica:
                 lack = lack if self._snapshot else f"{own} is damaged: {damage}"
         folder = state_folder(self.node.path, self.number)
         if killed_by(folder) and self._snapshot is None:
-            lack = f"the node died while it opened {folder}; to try it, delete `opening` there"
+            lack = (
+                f"the node died while it opened {folder}; to use that state anyway, delete the "
+                "file `opening` there"
+            )
         raise BackupError(lack)
 
     def batches(self, after: int, last: int) -> Iterator[list[Entry]]:

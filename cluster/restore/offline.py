@@ -74,7 +74,7 @@ class OfflineCaller:
         except FloError as error:
             # Such as the library for filters, which the nodes had and this machine lacks.
             raise BackupError(
-                f"the last events of the backup cannot be followed: {error}"
+                f"the backup's pending events cannot be processed: {error}"
             ) from error
         self._deliver_all()
 
@@ -98,7 +98,9 @@ class OfflineCaller:
                 result = cast(Result, READS[operation.code].run(view, args))
         answer = to_answer(operation, result)
         if isinstance(answer, Refusal):
-            raise BackupError(f"partition {partition} cannot follow its events: {answer.message}")
+            raise BackupError(
+                f"partition {partition} cannot process its pending events: {answer.message}"
+            )
         return answer
 
     @contextmanager

@@ -66,10 +66,10 @@ def _check_runs(old: OfflineCaller, count: int, *, drop_runs: bool) -> None:
         lower = 1 << count.bit_length() - 1
         others = f"a power of two, such as {lower} or {2 * lower}"
         raise BackupError(
-            f"the id of a run names its partition, and the backup has {runs:,} run"
-            f"{'s' * (runs > 1)} with ids for {former} partitions, which do not fit {count}: choose"
-            f" {others if is_power_of_two(former) else former}, or add --drop-runs, which leaves"
-            " out all runs, ended or not"
+            f"run ids encode their partition, and the backup has {runs:,} run{'s' * (runs > 1)} "
+            f"with ids for {former} partitions, which do not fit {count}: choose "
+            f"{(others if is_power_of_two(former) else former)}, or add --drop-runs, which omits "
+            "all runs, finished or not"
         )
 
 

@@ -121,7 +121,7 @@ def _load(
     checked: Container[Path],
 ) -> int:
     """Returns the last entry of the snapshot."""
-    assert part.snapshot is not None, "the first cut of a set has snapshots"
+    assert part.snapshot is not None, "the first restore point of a backup set must have snapshots"
     path = cut.path.with_name(part.snapshot.file)
     with _blaming(path):
         left = states.resume(part.partition)
@@ -213,9 +213,9 @@ def _mismatches(
             yield MismatchError(
                 cut.path,
                 part.partition,
-                f"has another digest of partition {part.partition} than the restored state: the"
-                f" damage is between {begin} and {cut.log}, or was in the leader's state;"
-                " `flo restore --allow-mismatch` takes the files as they are",
+                f"has a digest of partition {part.partition} that does not match the restored "
+                f"state: the damage is between {begin} and {cut.log}, or was in the leader's "
+                "state; `flo restore --allow-mismatch` restores the files anyway",
             )
 
 
@@ -238,6 +238,8 @@ def _blaming(path: Path) -> Iterator[None]:
     try:
         yield
     except UnknownCommand as error:
-        raise BackupError(f"{path} is damaged, or of a later release: {error}") from error
+        raise BackupError(
+            f"{path} is damaged, or was written by a later release: {error}"
+        ) from error
     except CorruptState as damage:
-        raise DamagedError(path, f"leads to a damaged state: {damage}") from damage
+        raise DamagedError(path, f"restores to a damaged state: {damage}") from damage

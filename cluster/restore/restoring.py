@@ -38,7 +38,7 @@ Stage = Callable[[str, int, str], AbstractContextManager[Advance]]
 """Shows progress; it gets a verb, the total or 0, and what is counted."""
 
 _ALONE = (Member(1, Address("localhost", 9500), ""),)
-_GOING_ON = "going on with the interrupted restore"
+_GOING_ON = "resuming the interrupted restore"
 
 
 class RequestError(ValueError):
@@ -126,7 +126,7 @@ def _advising() -> Iterator[None]:
     except OSError as error:
         if error.errno not in (*NO_SPACE, errno.EFBIG):
             raise
-        advice = f"{os.strerror(error.errno)}. Make room, and the same command resumes"
+        advice = f"{os.strerror(error.errno)}. Free disk space, then run the same command to resume"
         raise OSError(error.errno, advice, error.filename) from error
 
 
@@ -151,11 +151,13 @@ def _check(request: Request) -> bool:
         raise RequestError("--processes needs --partitions: other restores use one process")
     for each in request.sources:
         if Path(os.path.realpath(request.data_dir)).is_relative_to(os.path.realpath(each)):
-            raise RequestError(f"--data-dir is within {each}, which is only read: choose another")
+            raise RequestError(
+                f"--data-dir is within {each}, a source of the restore: choose another directory"
+            )
     backups = [each for each in request.sources if FOUNDING not in names_in(each)]
     if backups and len(request.sources) > 1:
         raise RequestError(
-            f"{backups[0]} has no {FOUNDING}: give one backup, or only data directories of nodes"
+            f"{backups[0]} has no {FOUNDING}: pass one backup, or only data directories of nodes"
         )
     if backups and request.allow_empty:
         raise RequestError("--allow-empty is for directories of nodes: a backup has all partitions")
@@ -164,7 +166,7 @@ def _check(request: Request) -> bool:
             "--stop-before is for node directories: choose a restore point with --at"
         )
     if len(dict(request.stop_before)) < len(request.stop_before):
-        raise RequestError("--stop-before names a partition twice: give only its earliest entry")
+        raise RequestError("--stop-before names a partition twice: pass only its earliest entry")
     if not backups and request.at_ms is not None:
         raise RequestError("--at is for backups: a node's directory is restored up to its end")
     return not backups

@@ -130,9 +130,9 @@ class StagingDirectory:
         if names:
             is_whole = all((self._path / name / FOUNDING).exists() for name in self._folders)
             raise BackupError(
-                f"{self._path} is not empty, it has {min(names)}: a restore replaces nothing, so"
-                " choose another directory"
-                + ". If a restore has written it, that is complete"
+                f"{self._path} is not empty, it has {min(names)}: a restore never overwrites "
+                "files, so choose another directory"
+                + ". If an earlier restore wrote this directory, that restore is complete"
                 * is_whole
             )
         make_folder(self._folder)

@@ -91,7 +91,7 @@ def _ended(process: "subprocess.Popen[bytes]") -> ChildProcessError:
 
 
 def _failure(what: str) -> ChildProcessError:
-    advice = "The same command resumes, also with fewer --processes"
+    advice = "Run the same command to resume, optionally with fewer --processes"
     return ChildProcessError(errno.ECHILD, f"{what}. {advice}")
 
 

@@ -176,7 +176,7 @@ class Broadcast:
         """Handles a `QUESTION` or an `ANSWER`. Raises MalformedMessageError."""
         peer = self._peers.get(node_id)
         if peer is None or [type(each) for each in message] != [int, int, bytes]:
-            raise MalformedMessageError("an unexpected question or answer")
+            raise MalformedMessageError("unexpected broadcast request or response")
         number, packed = cast(int, message[1]), cast(bytes, message[2])
         parts = _parts_of(packed)
         if message[0] == QUESTION:
@@ -198,7 +198,7 @@ class Broadcast:
                 self.dropped["peer"] += poll.messages
 
     def _send(self, peer: _Node, message: list[object]) -> bool:
-        assert self.devices is not None, "there are no peers without a network"
+        assert self.devices is not None, "cannot send to peers without a peer network"
         is_sent = self.devices.network.send(peer.id, message)
         self._schedule()
         return is_sent
@@ -237,7 +237,7 @@ class Broadcast:
             answer: Parts = end.value
             return answer
         except (ValueError, TypeError, IndexError):
-            logger.exception("a question of node %d cannot be answered", job.asker.id)
+            logger.exception("failed to handle a broadcast request from node %d", job.asker.id)
             return ()
         return None
 
@@ -258,7 +258,7 @@ class Broadcast:
             self.devices.call_soon(self._next_pass)
 
     def _next_pass(self) -> None:
-        assert self.devices is not None, "it has scheduled this"
+        assert self.devices is not None, "a scheduled broadcast task requires a scheduler"
         self._is_scheduled, self._worked = False, 0
         self.devices.network.flush()
         if self._jobs:
@@ -271,5 +271,5 @@ def _parts_of(packed: bytes) -> Parts:
     except (ValueError, TypeError):
         parts = None
     if type(parts) is not tuple:
-        raise MalformedMessageError("a question or an answer is no array")
+        raise MalformedMessageError("a broadcast request or response is not an array")
     return cast("Parts", parts)

@@ -181,7 +181,8 @@ class Call(BlockingCallWaiter):
         elif code == BELOW_FLOOR:
             self.finish(
                 refusals.answer_lost(
-                    "the sequence is below its session's floor: it was answered before"
+                    "the client has already acknowledged the response to this sequence number, "
+                    "so its result is no longer stored"
                 )
             )
         elif code == FROZEN:
@@ -267,7 +268,7 @@ class Call(BlockingCallWaiter):
     def refusal(self, reason: Reason, message: str) -> Refusal:
         """Refuses this try. If an earlier one may have run, the answer says so."""
         if self.ambiguous:
-            return refusals.answer_lost(f"{message}; an earlier try may have taken effect")
+            return refusals.answer_lost(f"{message}; an earlier attempt may have taken effect")
         return Refusal(reason, Ran.NO, message)
 
     def _finish_empty(self, result: Result) -> None:
@@ -283,9 +284,7 @@ class Call(BlockingCallWaiter):
             self.renewed = True
             self.dispatcher.renew_session(self)
         elif self.node_session is not None:
-            self.finish(
-                refusals.answer_lost("the session of this call expired while it was tried again")
-            )
+            self.finish(refusals.answer_lost("the session of this call expired during a retry"))
         else:
             ran = Ran.UNKNOWN if self.ambiguous else Ran.NO
             self.finish(refusals.session_unknown(ran))

@@ -207,7 +207,7 @@ class CallForwarder:
         kind: int = fields[0]
         if kind == FORWARD:
             if not _is_forward(message):
-                raise MalformedMessageError("a forwarded call of another shape")
+                raise MalformedMessageError("malformed forwarded call")
             self._on_forward(node, message, self.routes.tokens.get(node), fields[2])
         elif kind == FORWARD_REPLY:
             self._on_reply(node, message)
@@ -229,7 +229,7 @@ class CallForwarder:
         fields = [type(each) for each in message[1:]]
         is_whole = fields == ([int, list] if message[0] == RELAY else [int, int, list])
         if not is_whole or not _is_forward(cast(list[object], message[-1])):
-            raise MalformedMessageError("a relayed call of another shape")
+            raise MalformedMessageError("malformed relayed call")
         call = cast(list[object], message[-1])
         if message[0] == RELAY:
             self.transit.pass_call(node, cast(int, message[1]), call)
@@ -308,7 +308,7 @@ class CallForwarder:
 
     def _on_end(self, node: NodeId, message: list[object]) -> None:
         if len(message) != 3 or type(message[2]) is not int:
-            raise MalformedMessageError("the end of a waiting call of another shape")
+            raise MalformedMessageError("malformed cancellation of a blocking call")
         calls = self._waiting.get(node, {})
         waiter = self._withdrawable.get(node, {}).get(message[2])
         if waiter is not None and message[0] == FORWARD_STOP:
@@ -324,7 +324,7 @@ class CallForwarder:
 
     def _on_reply(self, node: NodeId, message: list[object]) -> None:
         if len(message) != 5 or type(message[2]) is not int:
-            raise MalformedMessageError("an answer to a forwarded call of another shape")
+            raise MalformedMessageError("malformed response to a forwarded call")
         call_id, kind, content = message[2], message[3], message[4]
         if call_id <= 0:
             if call_id:
@@ -340,7 +340,9 @@ class CallForwarder:
             if waiting is not None:
                 args = _as_tuple(content) if type(content) is list else ()
                 if not _is_wait(waiting.code, args, is_write=waiting.is_write):
-                    raise MalformedMessageError("a call that would wait for nothing known")
+                    raise MalformedMessageError(
+                        "a forwarded blocking call has an invalid wait condition"
+                    )
                 waiting.on_arguments(args)
             return
         call = self._take(node, call_id)

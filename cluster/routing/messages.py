@@ -51,7 +51,7 @@ WORKING: Final = 5
 
 TOO_LARGE_FOR_PEER: Final = (
     int(Reason.FIELD_TOO_LONG),
-    b"a request or answer of this size is available after the upgrade of all nodes to Flo 0.17.0",
+    b"a request or response of this size is available after the upgrade of all nodes to Flo 0.17.0",
 )
 
 Send: TypeAlias = Callable[[NodeId, list[object]], bool]

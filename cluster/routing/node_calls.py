@@ -83,14 +83,14 @@ class NodeCalls:
     def receive(self, node: NodeId, message: list[object]) -> None:
         """Handles a `CALL` or a `CALL_ANSWER`. Raises MalformedMessageError."""
         if node not in self._links or [type(each) for each in message] != [int, int, int, bytes]:
-            raise MalformedMessageError("an unexpected call or answer")
+            raise MalformedMessageError("unexpected node-to-node request or response")
         number, subject = cast(int, message[1]), cast(int, message[2])
         try:
             parts = unpack(cast(bytes, message[3]))
         except (ValueError, TypeError):
             parts = None
         if type(parts) is not tuple:
-            raise MalformedMessageError("a call or an answer is no array")
+            raise MalformedMessageError("a node-to-node request or response is not an array")
         if message[0] == CALL:
             self._serve(node, number, subject, cast("Parts", parts))
         elif number in self._open and self._open[number][0] == node:

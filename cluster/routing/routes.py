@@ -53,7 +53,7 @@ class Routes:
                 self.tokens[node], self._offers[node] = token, cast("list[NodeId]", nodes)
                 self._is_settled = False
             case _:
-                raise MalformedMessageError("routes of another shape")
+                raise MalformedMessageError("malformed routing message")
 
     def update(self, now: float, answers: Callable[[NodeId], bool], *, may_relay: bool) -> bool:
         """Renews this node's offer, and `relays`; true if those have changed."""

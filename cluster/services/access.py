@@ -142,7 +142,7 @@ class ApiKeySync:
                 self._links_of[node_id] = linked
                 self._heard_uses(uses)
             case _:
-                raise MalformedMessageError("a message about keys of an unknown form")
+                raise MalformedMessageError("malformed peer message about API keys")
 
     def unconfirmed(self, version: int) -> tuple[list[NodeId], bool]:
         """The other nodes that have not confirmed a version, and whether one is connected."""
@@ -243,7 +243,11 @@ class ApiKeySync:
                 self._stored = stored
             else:
                 self._store_at = now + _STORE_AGAIN_S
-                logger.error("the keys are in force, but would not be after a crash: %s", error)
+                logger.error(
+                    "cannot save the API keys; the change is in effect, but would not be after a "
+                    "crash: %s",
+                    error,
+                )
         if self._stored < version and self._storing is None and now >= self._store_at:
             store = partial(self._data.store_keys, self.gate.table)
             self._storing = version, self._devices.executor.submit(store)

@@ -244,13 +244,15 @@ class AccessCalls:
         if row is not None and keys.key_of(row.value).digest == body.digest:
             return _Decision(head)
         if row is not None:
-            raise refusing(_conflict(f"the key {name!r} exists: remove it, or take another name"))
+            raise refusing(
+                _conflict(f"the API key {name!r} already exists: remove it, or choose another name")
+            )
         removed = yield from read_row(keys.REMOVED + body.name)
         if removed is not None and removed.value == body.digest:
-            raise refusing(_conflict("this key was removed: make a new one"))
+            raise refusing(_conflict("this API key was removed: create a new one"))
         others = [each for each in self._access.gate.table.keys if each.name != name]
         if any(each.digest == body.digest for each in others):
-            raise refusing(_conflict("this key exists under another name: make a new one"))
+            raise refusing(_conflict("this API key exists under another name: create a new one"))
         if head.keys >= wire.KEYS_MAX:
             message = f"the cluster has {wire.KEYS_MAX} keys, which is the limit: remove some"
             raise refusing(refusals.out_of_range(message))
@@ -309,7 +311,7 @@ def _conflict(message: str) -> Refusal:
 
 
 _ON_OFF: Final = {True: "on", False: "off"}
-_NO_KEY_YET: Final = _conflict("there is no key yet: make one with `flo key create`")
+_NO_KEY_YET: Final = _conflict("there is no API key yet: create one with `flo key create`")
 _REQUIRED_BY_SETTING: Final = _conflict('this node has access = "required": change that first')
 
 
@@ -322,7 +324,7 @@ def _is_stranger(asked: ClientRequest) -> bool:
 def _mistake_in(body: wire.KeyCreate) -> Refusal | None:
     problem = name_problem(body.name.decode(errors="replace"))
     if problem is None and body.scope == ENGINE:
-        problem = f"the namespace {ENGINE.decode()!r} is the engine's: name one of your own"
+        problem = f"the namespace {ENGINE.decode()!r} is reserved for the engine: choose another"
     if problem is not None:
         return refusals.malformed(problem)
     try:

@@ -14,7 +14,7 @@ _NAME = b"n"
 _NAMED = Struct("<HQ")
 """The issuer, and the rest of a kept cursor."""
 _ALL_PARTITIONS = -1
-_MALFORMED = malformed("the scan cursor is malformed: pass it on as it was given")
+_MALFORMED = malformed("the scan cursor is malformed: pass the previous page's cursor unchanged")
 _EXPIRED = malformed("the scan cursor has expired: start the scan again")
 
 

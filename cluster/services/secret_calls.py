@@ -84,8 +84,9 @@ class SecretCalls:
         secret = f"the secret {body.name.decode(errors='replace')!r}"
         if keyring.lacks_key_of(body.sealed):
             return _failure(
-                f"the node lacks the key of {secret}: add the key file or cluster secret under"
-                " which it was set as a line to --encryption-key-file on all nodes, or set it again"
+                f"the node lacks the key to decrypt {secret}: add the encryption key or cluster "
+                "secret that encrypted it as a line to --encryption-key-file on all nodes, or "
+                "set the secret again"
             )
         return _failure(f"{secret} is damaged, or was set under another name: set it again")
 
@@ -122,9 +123,16 @@ class SecretCalls:
         try:
             self._keyring.drop_retired()
         except DataDirectoryError as error:
-            logger.error("former keys of secrets stay until the next start: %s", error)
+            logger.error(
+                "cannot delete the retired encryption keys, so they stay on disk until "
+                "the next start: %s",
+                error,
+            )
         else:
-            logger.info("the former keys of secrets are now stored under the current key")
+            logger.info(
+                "the previous encryption keys of function secrets are now encrypted with the "
+                "current key"
+            )
 
 
 def _failure(message: str) -> Refusal:

@@ -232,7 +232,7 @@ class WorkerCalls:
             done(answer)
 
         if len(name[1]) > NAME_BYTES_MAX:
-            done(refusals.not_served("workers with such long ids"))
+            done(refusals.not_served(f"worker ids longer than {NAME_BYTES_MAX} bytes"))
             return
         namespace = system_namespace(name[0])
         commit = Commit(namespace, self._relay.slot_of(namespace, _PREFIX), changes=changes)

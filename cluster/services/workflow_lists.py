@@ -114,7 +114,10 @@ def _unnoted_end(details: RunDetails) -> HistoryEntry | None:
 
 
 def _bad_cursor() -> ProtocolError:
-    return refused(Reason.MALFORMED, "the cursor is not one of this listing: begin without one")
+    return refused(
+        Reason.MALFORMED,
+        "the cursor does not belong to this listing: restart the listing without a cursor",
+    )
 
 
 class RunListing:

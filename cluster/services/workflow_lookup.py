@@ -64,7 +64,7 @@ def find_version(
     found = None if row is None else stored_version(row.value)
     if found is None:
         missing = f"the workflow {shown(workflow)} has no version {shown(version)}"
-        raise refused(Reason.NOT_FOUND, f"{missing}: its newest is {newest.version!r}")
+        raise refused(Reason.NOT_FOUND, f"{missing}: its newest version is {newest.version!r}")
     return found
 
 
@@ -90,6 +90,8 @@ def find_run(relay: Relay, namespace: bytes, run: bytes, *, whole: bool) -> Scri
     if details is None or details.summary is None:
         raise no_run(run)
     if not details.summary.function.startswith(WORKFLOW):
-        other = f"{shown(run)} is a run of {shown(details.summary.function)}, which is no workflow"
+        other = (
+            f"{shown(run)} is a run of {shown(details.summary.function)}, which is not a workflow"
+        )
         raise refused(Reason.NOT_FOUND, f"{other}: see `flo run show`")
     return details

@@ -51,7 +51,7 @@ def start(relay: Relay, body: WorkflowStart, chance: int) -> Script[Answer]:
     version = yield from find_version(namespace, slot, defined, body.version)
     has_key = key is not None and not key.startswith(OWN_KEY)
     if version.idempotency == "required" and not has_key:
-        raise bad_request(f"the workflow {shown(workflow)} requires an idempotency key: give one")
+        raise bad_request(f"the workflow {shown(workflow)} requires an idempotency key: pass one")
     if key is None:
         run = new_id(slot, relay.clock.wall_ms(), chance)
     else:
@@ -78,7 +78,9 @@ def start(relay: Relay, body: WorkflowStart, chance: int) -> Script[Answer]:
 
 def _label_of(name: bytes) -> bytes:
     if id_in(name) is not None:
-        raise bad_request(f"the run id {shown(name)} looks like one of Flo's own: choose another")
+        raise bad_request(
+            f"the run id {shown(name)} has the format of the ids that Flo generates: choose another"
+        )
     label = NAME_MARK + name_value(name)
     text = name.decode(errors="replace")
     if text.encode() != name or min(text) < " ":
@@ -176,7 +178,9 @@ class _NamedStart:
         return SystemCommit(self._request.namespace, self._slot, expected, writes, posts)
 
     def _cancel(self, run: bytes) -> RunOrder:
-        return RunOrder(self._request.namespace, run, _CANCEL, None, b"its start had failed")
+        return RunOrder(
+            self._request.namespace, run, _CANCEL, None, b"the request that started this run failed"
+        )
 
     def _conflict(self) -> ProtocolError:
         remedy = "choose another one, or repeat the start with its idempotency key"

@@ -91,7 +91,7 @@ def roll_back(data: Path, record: bytes) -> None:
         # If a meta page is unreadable, that may be all that is wrong with the file.
         found = [read_meta(file.fileno(), offset) for offset in (0, page_bytes)]
         if all(each is not None and each.transaction < transaction for each in found):
-            raise CorruptState("the file is older than its checkpoint")
+            raise CorruptState("the state file is older than its checkpoint")
         for offset, meta in ((0, first), (page_bytes, second)):
             if os.pread(file.fileno(), _META_BYTES, offset) != meta:
                 os.pwrite(file.fileno(), meta, offset)

@@ -78,7 +78,10 @@ class CopyChecker:
             answer = self._ask(path) or self._ask(path)
         if not answer:
             self._raise_if_closed()
-            logger.warning("no child process could check %s; this process does, more slowly", path)
+            logger.warning(
+                "no child process could check %s; checking it in this process, which is slower",
+                path,
+            )
             check_copy(path, self._raise_if_closed)
         elif damage := json.loads(answer):
             raise CorruptState(damage)
@@ -94,7 +97,7 @@ class CopyChecker:
 
     def _raise_if_closed(self) -> None:
         if self._is_closed:
-            raise InterruptedError("the node stops")
+            raise InterruptedError("the node is stopping")
 
     def _ask(self, path: Path) -> bytes:
         """The child's line; empty if it has failed."""

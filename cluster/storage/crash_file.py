@@ -42,7 +42,9 @@ class CrashFile:
         self.has_crashed = self._found not in (b"", _UNWATCHED)
         if self.has_crashed:
             lines = [ascii(line)[2:-1] for line in self._found.splitlines()]
-            _log.error("the last run crashed, so all states are checked: %s", "\n".join(lines))
+            _log.error(
+                "the node crashed last time, so all state files are checked: %s", "\n".join(lines)
+            )
 
     def watch(self) -> None:
         """Forgets the last run, and records how this one ends."""

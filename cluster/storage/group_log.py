@@ -136,8 +136,10 @@ class GroupLog:
 
         Raises `ValueError` when `data` is longer than `WalConfig.entry_bytes_max`.
         """
-        assert index == self.last_index + 1, f"entry {index} after {self.last_index}"
-        assert term >= self.last_term, f"entry of term {term} after one of {self.last_term}"
+        assert index == self.last_index + 1, f"cannot append entry {index} after {self.last_index}"
+        assert term >= self.last_term, (
+            f"cannot append an entry of term {term} after one of term {self.last_term}"
+        )
         record = ENTRY.pack(ENTRY_KIND, self.group_id, index, term, len(data))
         self._add(index, term, data, self._buffer.add(self, record, data))
 
@@ -176,7 +178,9 @@ class GroupLog:
         durable.
         """
         kept = max(self.base_index, min(self.commit, self.durable_index))
-        assert base_index >= kept, f"reset to {base_index} of a log that must keep {kept}"
+        assert base_index >= kept, (
+            f"cannot reset the log to entry {base_index}: it must keep entry {kept}"
+        )
         self._add_freeing(BASE.pack(RESET_KIND, self.group_id, base_index, base_term))
         self._start_over(base_index, base_term)
 
@@ -309,6 +313,6 @@ class GroupLog:
     def _check_range(self, lo: int, hi: int) -> None:
         if not self.first_index <= lo <= hi <= self.last_index + 1:
             raise IndexError(
-                f"entries {lo} up to {hi} of group {self.group_id}, which has "
-                f"{self.first_index} to {self.last_index}"
+                f"entries {lo} up to {hi} are out of range for Raft group {self.group_id}, which "
+                f"has {self.first_index} to {self.last_index}"
             )

@@ -80,7 +80,7 @@ def _runs(pages: list[int]) -> Iterator[tuple[int, int]]:
 
 def _punch(descriptor: int, offset: int, length: int) -> None:
     if _LIBC is None:
-        raise OSError(errno.EOPNOTSUPP, "holes need Linux")
+        raise OSError(errno.EOPNOTSUPP, "punching holes in files requires Linux")
     place = ctypes.c_int64(offset), ctypes.c_int64(length)
     if _LIBC.fallocate(descriptor, _KEEP_SIZE_AND_PUNCH_HOLE, *place):
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

@@ -64,7 +64,9 @@ class Meta(NamedTuple):
 
 def tree_of(record: bytes) -> Tree:
     if len(record) != _TREE.size:
-        raise CorruptState(f"the record of a table has {len(record)} bytes")
+        raise CorruptState(
+            f"an LMDB table descriptor has the invalid length of {len(record)} bytes"
+        )
     return Tree(*_TREE.unpack(record))
 
 
@@ -93,7 +95,7 @@ class Page:
         header: tuple[int, int, int, int] = _HEADER.unpack_from(data)
         own_number, own_kind, lower, upper = header
         if own_number != number or own_kind != kind:
-            raise bad_page(number, "has the wrong number or kind")
+            raise bad_page(number, "has the wrong page number or page type")
         if lower & 1 or not _HEADER_BYTES < lower <= upper < len(data):
             raise bad_page(number, "has a damaged header")
         offsets: list[int] = list(
@@ -101,7 +103,7 @@ class Page:
         )
         starts = sorted(offsets)
         if starts[-1] + _NODE_BYTES > len(data):
-            raise bad_page(number, "has a node beyond its end")
+            raise bad_page(number, "has a B-tree node that extends beyond the page")
         self.number, self._data, self._offsets = number, data, offsets
         self.keys: list[bytes] = []
         self.sizes: list[int] = []
@@ -110,7 +112,7 @@ class Page:
         """The first overflow page, by the position of its row."""
         ends = self._read_nodes(kind, row_flags)
         if [upper, *sorted(ends)] != [*starts, len(data)]:
-            raise bad_page(number, "has nodes that overlap or are not listed")
+            raise bad_page(number, "has B-tree nodes that overlap or are not in its index")
 
     def small_value(self, position: int) -> bytes:
         start = self._offsets[position] + _NODE_BYTES + len(self.keys[position])
@@ -167,7 +169,7 @@ class PageFile:
         own_number, kind, count = header
         is_short = count * self._page_bytes < _HEADER_BYTES + value_bytes
         if own_number != number or kind != _OVERFLOW or is_short or count > self.page_count:
-            raise bad_page(number, "is not the start of its row's value")
+            raise bad_page(number, "is not the first overflow page of its row's value")
         return count
 
     def _read(self, number: int, skip: int, nbytes: int) -> bytes:

@@ -105,7 +105,9 @@ class _Reader:
         self._stale = False
 
     def __enter__(self) -> LmdbReadTransaction:
-        assert not self._stale, "a read must begin where it is asked for"
+        assert not self._stale, (
+            "a read transaction must be entered immediately after it is requested"
+        )
         self._users += 1
         return self._transaction
 
@@ -294,11 +296,13 @@ class LmdbStore:
                 self._env.copyfd(descriptor, compact=True)
         except lmdb.IncompatibleError as leak:
             self._trust.disown()
-            raise CorruptState("the used and the free pages do not add up") from leak
+            raise CorruptState(
+                "the counts of used and free pages do not add up to the file's page count"
+            ) from leak
         except lmdb.Error as error:
             self.note_damage(error)
             code = errno.ENOSPC if means_full(error, self.path) else errno.EIO
-            raise OSError(code, f"copying the state: {error}") from error
+            raise OSError(code, f"cannot copy the state: {error}") from error
         self._sync()
 
     def discard(self) -> None:
@@ -351,14 +355,15 @@ class LmdbStore:
         or `DiskFailed` in place of errors of LMDB."""
         if isinstance(error, lmdb.MapFullError):
             raise MapFull(
-                f"the state in {self.path} has outgrown its memory map of {self.map_bytes >> 20}"
-                f" MiB. Each start sizes the map anew; for a much larger one, {MORE_ADDRESS_SPACE}"
+                f"the state in {self.path} has outgrown its memory map of {self.map_bytes >> 20} "
+                "MiB. Restart the node to resize the map; for a much larger one, "
+                f"{MORE_ADDRESS_SPACE}"
             ) from error
         if isinstance(error, (lmdb.Error, OSError)):
             if means_full(error, self.path):
                 raise StoreFull(
-                    f"no space for the state in {self.path}: {error}. Free space on this disk; it"
-                    " then resumes automatically"
+                    f"no space for the state in {self.path}: {error}. Free space on this disk; "
+                    "the node then resumes automatically"
                 ) from error
             if means_broken_disk(error):
                 self._trust.disown()
@@ -404,6 +409,4 @@ class LmdbStore:
         SIGBUS."""
         used, there = self.used_bytes, self._file.stat().st_size
         if used > there:
-            raise CorruptState(
-                f"the file ends after {there} of {used} bytes: the disk has lost some"
-            )
+            raise CorruptState(f"the file ends after {there} of {used} bytes: it was truncated")

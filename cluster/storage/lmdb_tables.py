@@ -124,7 +124,7 @@ class LmdbReadTransaction(FileTransaction):
 
     def _open_cursor(self, table: Table) -> lmdb.Cursor[bytes]:
         database = self._databases[table]
-        assert database is not None, "tables are created before a write begins"
+        assert database is not None, "tables must be created before a write transaction begins"
         cursor = self._cursors[table] = self._txn.cursor(database)
         return cursor
 
@@ -187,7 +187,7 @@ class _VerifiedTransaction(WriteTransaction):
 
     def _writable(self, table: Table) -> VerifiedTable:
         opened = self._opened[table] or self._open(table)
-        assert opened is not None, "tables are created before a write begins"
+        assert opened is not None, "tables must be created before a write transaction begins"
         return opened
 
     def _open(self, table: Table) -> VerifiedTable | None:

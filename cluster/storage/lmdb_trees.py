@@ -83,7 +83,9 @@ class Walk:
         for tree in [meta.free, meta.main, *tables]:
             total += tree.branches + tree.leaves + tree.overflows
         if total != meta.page_count:
-            raise CorruptState(f"{total} pages are in use or free, of {meta.page_count}")
+            raise CorruptState(
+                f"{total} pages are in use or free, but the file should have {meta.page_count}"
+            )
 
     def all_leaves(
         self, tree: Tree, *, row_flags: int = 0, is_free_list: bool = False
@@ -184,8 +186,8 @@ class PageRows(StoredRows):
 def check_counts(tree: Tree, rows: int, overflows: int) -> None:
     if rows != tree.rows or overflows != tree.overflows:
         raise CorruptState(
-            f"{rows} rows and {overflows} overflow pages were found, of {tree.rows} and"
-            f" {tree.overflows}"
+            f"found {rows} rows and {overflows} overflow pages, expected {tree.rows} and "
+            f"{tree.overflows}"
         )
 
 
@@ -198,7 +200,7 @@ def _check_record(tree: Tree, flags: int) -> None:
         or is_empty != (tree.rows == 0)
         or tree.rows > tree.leaves << 12
     ):
-        raise CorruptState(f"the record of a table is damaged: {tree}")
+        raise CorruptState(f"an LMDB table descriptor is damaged: {tree}")
 
 
 def _check_order(number: int, keys: list[bytes], low: bytes, high: bytes) -> None:

@@ -126,7 +126,9 @@ class SyncPositions:
     def _warn(self, error: OSError) -> None:
         if not self._has_warned:
             self._has_warned = True
-            logger.warning("cannot write %s, which detects lost entries: %s", MARKS_FILE, error)
+            logger.warning(
+                "cannot write %s, the file used to detect lost log entries: %s", MARKS_FILE, error
+            )
 
 
 def open_marks(data_dir: Path) -> SyncPositions:

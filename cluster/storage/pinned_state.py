@@ -54,7 +54,7 @@ class PinnedState:
                 self._copy = os.fdopen(reader, "rb"), self._threads.submit(self._write, writer)
             data = self._copy[0].read(count)
             if not data and (error := self._end_copy()) is not None:
-                raise OSError(errno.EIO, f"copying the state: {error}") from error
+                raise OSError(errno.EIO, f"cannot copy the state: {error}") from error
             return data
 
     def close(self) -> None:

@@ -35,7 +35,7 @@ class RestoredLog(GroupLog):
         # differ.
         if known._replace(commit=head.commit) != head:
             raise BadRecord(
-                f"the segment begins with {head}, but the records before it give {known}"
+                f"the segment begins with {head}, but the records before it imply {known}"
             )
         self.restore_commit(head.commit)
 
@@ -79,7 +79,8 @@ class RestoredLog(GroupLog):
             fits = base_term == term if is_known else base_term >= term
         if not fits:
             raise BadRecord(
-                f"group {self.group_id} has no entry {base_index} of term {base_term} to forget"
+                f"group {self.group_id} has no entry {base_index} of term {base_term} to compact "
+                "up to"
             )
         if base_index == self._unknown_last:
             self._unknown_last = 0
@@ -89,7 +90,8 @@ class RestoredLog(GroupLog):
         """Repeat a reset from the log; raises `BadRecord` when it is below the present base."""
         if base_index < self.base_index:
             raise BadRecord(
-                f"group {self.group_id} is reset to {base_index}, behind its base {self.base_index}"
+                f"the log of group {self.group_id} is reset to {base_index}, before its "
+                f"compaction point {self.base_index}"
             )
         self._start_over(base_index, base_term)
 

@@ -52,8 +52,8 @@ def read_sealed(path: Path) -> dict[str, object]:
         sealed = cast("object", json.loads(path.read_bytes()))
     except OSError as error:
         raise DataDirectoryError(
-            f"cannot read {path}: {error.strerror}. A data directory has this file from its first "
-            "start on: restore it, or treat this node's data as lost"
+            f"cannot read {path}: {error.strerror}. Every initialized data directory has this "
+            "file: restore it, or treat this node's data as lost"
         ) from error
     except ValueError as no_json:
         raise _damaged(path) from no_json

@@ -256,8 +256,8 @@ class DiskSnapshots:
             raise SnapshotDamaged(f"{path} is missing")
         if _digest(path) != latest.digest:
             raise SnapshotDamaged(
-                f"{path} does not match the digest in its name: it was damaged on the disk, and the"
-                " log no longer holds what it stood for"
+                f"{path} does not match the digest in its name: it was damaged on the disk, and "
+                "the log no longer has the entries that it covers"
             )
         if with_rows and latest != self._checked:
             try:

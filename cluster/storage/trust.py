@@ -163,7 +163,7 @@ class IntegrityMarkers:
             if same_boot:
                 why = self._lost_writes()
             elif boot is None:
-                why = "not trusted after damage or a failure of the disk"
+                why = "the state is not trusted after damage or a disk failure"
             elif self._boot_id is None:
                 why = "not stopped cleanly, and the boot id cannot be read to rule out a reboot"
                 self.lacked_boot_id = True
@@ -171,7 +171,7 @@ class IntegrityMarkers:
                 why = "not stopped cleanly before a reboot"
             if why is not None:
                 source, same_boot = begin_anew(), False
-                _log.warning("%s: %s; emptied, to be rebuilt", self._path, why)
+                _log.warning("%s: %s; the state was emptied, to be rebuilt", self._path, why)
                 _remove_content(self._path)
         if source is not None:
             self._replace_by(source, moves=moves_source)

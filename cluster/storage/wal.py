@@ -126,7 +126,7 @@ class Wal:
         Pass the ticket to `write_and_sync` and then to `complete`; only one may be in progress.
         """
         self._buffer.check()
-        assert self._ticket is None, "the last ticket is not complete"
+        assert self._ticket is None, "the previous log write is not complete"
         self._ticket = self._buffer.seal()
         return self._ticket
 
@@ -138,7 +138,7 @@ class Wal:
         the same ticket may be passed again. After a failed sync, the log is unusable.
         """
         self._buffer.check()
-        assert ticket is self._ticket, "this ticket is not the one under way"
+        assert ticket is self._ticket, "this log write is not the one in progress"
         for batch in ticket.batches[ticket.written :]:
             file, crc = self._write(batch)
             if batch is ticket.batches[-1]:
@@ -178,8 +178,8 @@ class Wal:
     def complete(self, ticket: SyncTicket) -> None:
         """Advance the durable positions of all groups after `write_and_sync` returned."""
         self._buffer.check()
-        assert ticket is self._ticket, "this ticket is not the one under way"
-        assert ticket.is_synced, "this ticket is not written and synced"
+        assert ticket is self._ticket, "this log write is not the one in progress"
+        assert ticket.is_synced, "this log batch is not written and synced yet"
         self._ticket = None
         self._buffer.durable_lsn = ticket.lsn
         self._synced_sequence = ticket.batches[-1].sequence
@@ -304,7 +304,8 @@ class Wal:
             raise ValueError(f"group {group_id} is not in 0..{GROUP_ID_MAX}")
         if len(self._groups) >= self._config.groups_max:
             raise ValueError(
-                f"group {group_id} is one more than groups_max {self._config.groups_max}: raise it"
+                f"Raft group {group_id} would exceed groups_max {self._config.groups_max}: raise "
+                "that limit"
             )
         group = RestoredLog(
             group_id, self._buffer, self._reader, tail_bytes_max=self._config.tail_bytes

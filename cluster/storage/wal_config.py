@@ -32,7 +32,9 @@ class WalConfig:
 
     def __post_init__(self) -> None:
         if self.batch_bytes_max <= ENTRY.size + HEAD.size:
-            raise ValueError(f"batch_bytes_max {self.batch_bytes_max} holds not even one entry")
+            raise ValueError(
+                f"batch_bytes_max {self.batch_bytes_max} is too small for a single entry"
+            )
         if not 1 <= self.groups_max <= GROUP_ID_MAX + 1:
             raise ValueError(f"groups_max {self.groups_max} is not in 1..{GROUP_ID_MAX + 1}")
         if self.tail_bytes < 0:

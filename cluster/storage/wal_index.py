@@ -169,7 +169,7 @@ class EntryIndex:
         """Return the segment of the placed entry `lo`, and the extents of it and of the entries
         before `hi` that follow it closely."""
         segment = bisect_right(self._starts, lo) - 1
-        assert segment >= 0, f"entry {lo} has no place"
+        assert segment >= 0, f"entry {lo} has no recorded position in a log segment"
         stop = min(hi, self._last_of_segment(segment) + 1)
         found: list[Extent] = []
         end = 0

@@ -75,7 +75,7 @@ def list_segments(storage: Storage) -> list[int]:
             raise WalDamaged(
                 segment_name(previous + 1),
                 0,
-                f"the file is missing, {segment_name(sequence)} is not",
+                f"the file is missing, although the later segment {segment_name(sequence)} exists",
             )
     return sequences
 
@@ -100,20 +100,24 @@ def check_end(storage: Storage, recovered: RecoveryResult, marks: SyncPositions)
     if marks.batch and marks.sequence >= tail.sequence:
         name = segment_name(marks.sequence)
         if name not in storage.list():
-            raise WalDamaged(name, 0, "the file is missing, and had been in use")
+            raise WalDamaged(
+                name, 0, "the file is missing, although the log had been written to it"
+            )
         file = storage.open(name)
         size = file.size()
         file.close()
         if size < marks.segment_bytes:
             raise WalDamaged(
-                name, size, f"the file ends there, and had {marks.segment_bytes} bytes"
+                name, size, f"the file is truncated: it had {marks.segment_bytes} bytes"
             )
     last = segment_name(tail.sequence or 1)
     if tail.number < marks.batch:
-        reason = f"the log ends with batch {tail.number}, and batch {marks.batch} had been synced"
+        reason = f"the log ends with batch {tail.number}, but batch {marks.batch} had been synced"
         raise WalDamaged(last, tail.end, reason)
     if marks.reported_batch:
-        reason = f"it has lost batch {marks.reported_batch}, which another node knows to be synced"
+        reason = (
+            f"the log has lost batch {marks.reported_batch}, which another node knows to be synced"
+        )
         raise WalDamaged(last, tail.end, reason)
 
 
@@ -190,7 +194,11 @@ class _Scan:
         self._check_start(sequence, header)
         self._batches(sequence, data)
         if sequence == self._oldest > 1 and self.tail is NO_TAIL:
-            raise WalDamaged(segment_name(sequence), SEGMENT_HEADER.size, "the oldest batch is bad")
+            raise WalDamaged(
+                segment_name(sequence),
+                SEGMENT_HEADER.size,
+                "the oldest batch of the log is damaged",
+            )
 
     def _header(self, sequence: int, data: bytes) -> SegmentHeader | None:
         """Return the header; `None` for a segment without one, or with one of a former use."""
@@ -199,9 +207,13 @@ class _Scan:
             return None
         name = segment_name(sequence)
         if header.version > FORMAT_VERSION:
-            raise WalDamaged(name, 0, f"format {header.version} is of a newer version")
+            raise WalDamaged(name, 0, f"format {header.version} was written by a newer version")
         if header.sequence > sequence:
-            raise WalDamaged(name, 0, f"it holds segment {header.sequence}")
+            raise WalDamaged(
+                name,
+                0,
+                f"the header says segment {header.sequence}, which does not match the file name",
+            )
         return header
 
     def _check_start(self, sequence: int, header: SegmentHeader) -> None:
@@ -209,7 +221,8 @@ class _Scan:
             raise WalDamaged(
                 segment_name(sequence),
                 0,
-                f"it begins with batch {header.first_number}, after batch {self._next_number - 1}",
+                f"the segment begins with batch {header.first_number}, but the previous one ends "
+                f"with batch {self._next_number - 1}",
             )
         follows = sequence in (self._oldest, self.tail.sequence + 1)
         if header.first_number > self._next_number or not follows:
@@ -274,6 +287,6 @@ class _Scan:
         raise WalDamaged(
             segment_name(bad.sequence),
             bad.offset,
-            f"batch {self._next_number} is missing or changed, and a later one stands in "
-            f"{segment_name(sequence)} at byte {offset}, so it had been synced",
+            f"batch {self._next_number} is missing or changed, although it had been synced: a "
+            f"later batch is in {segment_name(sequence)} at byte {offset}",
         )

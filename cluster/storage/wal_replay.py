@@ -49,7 +49,10 @@ class Replay:
             else:
                 _restore(group, record)
         if location.offset == SEGMENT_HEADER.size and not self._is_first and len(heads) != known:
-            raise BadRecord(f"the segment begins with {len(heads)} hard states of {known} groups")
+            raise BadRecord(
+                f"the segment begins with {len(heads)} Raft hard states, but the log has {known} "
+                "groups"
+            )
         self._is_first = False
         records = Location(location.sequence, location.offset + BATCH_HEADER.size)
         for group in touched.values():

@@ -157,6 +157,6 @@ class CheckpointScheduler:
     def _failed(self, number: int, error: OSError) -> None:
         if number not in self._retry_at:
             logger.error(
-                "partition %d: checkpoint: %s; tried again every %g s", number, error, _RETRY_S
+                "partition %d: checkpoint failed: %s; retrying every %g s", number, error, _RETRY_S
             )
         self._retry_at[number] = self._clock.monotonic() + _RETRY_S

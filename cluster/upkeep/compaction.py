@@ -399,7 +399,7 @@ class Compaction:
         def published(info: SnapshotInfo) -> None:
             partition.transfer.snapshot_taken()
             self.retention.note_snapshot_use(number)
-            logger.info("partition %d: snapshot of entry %d", number, info.last_index)
+            logger.info("partition %d: snapshot of entry %d is written", number, info.last_index)
 
         def failed(error: Exception) -> None:
             if isinstance(error, CorruptState) and not partition.broken:
@@ -449,7 +449,9 @@ class Compaction:
         def published(_: None) -> None:
             if info.last_index > log.base_index:
                 _set_log_to(number, log, info)
-            logger.info("partition %d: installing the copy of entry %d", number, info.last_index)
+            logger.info(
+                "partition %d: installing a peer's state as of entry %d", number, info.last_index
+            )
             self._rebuild(number, AWAITS_COPY)
 
         if info.last_index < log.base_index:  # A leader sent it before the damage.
@@ -548,7 +550,7 @@ class Compaction:
                 done(future.result())
             except (OSError, SnapshotDamaged, CorruptState, DataDirectoryError) as error:
                 self._not_before[number] = self._clock.monotonic() + _RETRY_S
-                logger.error("%s; tried again in %g s", _what_failed(number, error), _RETRY_S)
+                logger.error("%s; retrying in %g s", _what_failed(number, error), _RETRY_S)
                 if failed is not None:
                     failed(error)
             except Exception as bug:

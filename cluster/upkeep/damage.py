@@ -65,32 +65,35 @@ class RepairAdvice:
         lines = ["Nothing was deleted. Stop this node if it runs."]
         if state_of is not None:
             lines += [
-                "Let it rebuild this state from its own snapshot and log:",
+                "Rebuild this state from the node's own snapshot and log:",
                 _move_away(state_folder(data_dir, state_of)),
                 f"  {command}",
-                "If the same is said again:",
+                "If the error occurs again:",
             ]
         stored = None if self._others_of is None else self._others_of(self._config)
         others = stored or PeerCopies(self._config.replication > 1, self._config.replication > 2)
         if not others.have_data:
             lines.append(
-                "No other node has its data: put an intact copy of the damaged file back, save what"
-                " is readable with `flo restore --salvage`, or make"
-                f" a new cluster from what is left here, or from a backup: {_RESTORE}"
+                "No other node has this node's data: restore an intact copy of the damaged file, "
+                "recover the readable data with `flo restore --salvage`, or create a new cluster "
+                f"from this data directory or from a backup: {_RESTORE}"
             )
         elif not others.have_majority:
             lines.append(
-                "The other nodes have no majority without it: put an intact copy of the damaged"
-                " file back, or make a new cluster from a backup, or from their data directories:"
-                f" {_RESTORE}"
+                "The other nodes have no majority without this node: restore an intact copy of "
+                "the damaged file, or create a new cluster from a backup, or from their data "
+                f"directories: {_RESTORE}"
             )
         else:
             lines += [
-                "Let it get new copies from the others, which must stay up until it is ready:",
+                "Rebuild this node from the others, which must stay up until it is ready:",
                 _move_away(data_dir),
                 f"  {self._start_empty(others)}",
-                "If the others are lost permanently, make a new cluster from a backup, or from the"
-                f" data directories that are left: {_RESTORE}",
+                (
+                    "If the others are lost permanently, create a new cluster from a backup,"
+                    " or from "
+                    f"the data directories that are left: {_RESTORE}"
+                ),
             ]
         return "\n".join(lines)
 

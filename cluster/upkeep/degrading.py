@@ -110,7 +110,7 @@ class DegradedRestart:
                 logger.error("partition %d cannot serve its intact rows: %s", number, error)
                 return
             del self._attempts[number]
-            partition.broken = "it has restarted on its damaged state"  # Ends a repair.
+            partition.broken = "the replica was reopened with its damaged state"  # Ends a repair.
             self._host.replace(number)
             self._partitions[number].damage = partition.damage
             logger.error(
@@ -131,7 +131,11 @@ class DegradedRestart:
             return not partition.replica.is_degraded
         if group.members.peers or log.term_at(index) != group.leads_term:
             return False
-        logger.warning("partition %d: withdrew the unanswered entries from %d on", number, index)
+        logger.warning(
+            "partition %d: discarded the unacknowledged log entries from index %d onward",
+            number,
+            index,
+        )
         log.set_hard_state(log.hard_state._replace(commit=index - 1))
         log.truncate_from(index)
         return True

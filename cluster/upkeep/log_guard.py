@@ -75,10 +75,10 @@ class LogGuard:
         holding = [number for number, sequence in needed.items() if sequence == oldest]
         stopped = [number for number in holding if self._partitions[number].broken]
         if stopped:
-            return f"Stopped partitions still need them: {stopped}. Repair this node"
+            return f"Stopped partitions still need the segments: {stopped}. Repair this node"
         if busy:
             return "A snapshot is being written: is the disk slow?"
         return (
-            f"Partitions {holding} still need them: they have no majority, or no space for a"
-            " snapshot; other messages say which"
+            f"Partitions {holding} still need the segments: they have no majority, or no space "
+            "for a snapshot; see the other log messages"
         )

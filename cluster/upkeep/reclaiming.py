@@ -139,13 +139,16 @@ class SpaceReclaimer:
         if partition is None:
             return
         if not partition.serves:
-            self._skip(partition, "its replica has stopped or does not take part yet")
+            self._skip(partition, "the replica has stopped or has not joined its Raft group yet")
             return
         space, free = self.space_of(partition), self.free_bytes()
         needed = (2 if partition.snapshots.is_kept else 1) * space.live_bytes + self.spare_bytes
         if free is not None and free < needed:
             self.lacking_bytes = max(self.lacking_bytes, needed - free)
-            self._skip(partition, f"it needs {size(needed)} of free space, and has {size(free)}")
+            self._skip(
+                partition,
+                f"compaction needs {size(needed)} of free space, but only {size(free)} are free",
+            )
         else:
             self._work = _CompactionJob(partition, space.state_bytes)
 
@@ -156,16 +159,20 @@ class SpaceReclaimer:
             if present is not partition or not self._compaction.installs(number):
                 self._end(work, present)
         elif present is not partition or partition.broken:
-            self._skip(partition, "its replica has stopped or was replaced")
+            self._skip(partition, "the replica has stopped or was replaced")
         elif snapshots.latest is None or snapshots.latest.last_index < work.index:
             if partition.disk_full or not self._compaction.want_snapshot(number, work.index):
-                self._skip(partition, "its snapshot cannot be written; the node's log tells why")
+                self._skip(
+                    partition, "the snapshot cannot be written; see the node's log for the cause"
+                )
         elif self._compaction.is_busy or self._compaction.uses(number):
             return
         elif not snapshots.is_staged:
             work.staged_at, work.handed_over_term = None, 0
             if not self._compaction.stage(number):
-                self._skip(partition, "its snapshot cannot be copied; the node's log tells why")
+                self._skip(
+                    partition, "the snapshot cannot be copied; see the node's log for the cause"
+                )
         else:
             self._switch(work, now)
 
@@ -178,7 +185,11 @@ class SpaceReclaimer:
             work.is_retired = True
             self._compaction.reinstall(partition.partition_id)
         elif now - work.staged_at >= _SWITCH_S:
-            why = "a backup or a copy uses it" if is_in_use else "no other replica leads"
+            why = (
+                "a backup or a replica transfer is using the state"
+                if is_in_use
+                else "no other replica has taken over leadership"
+            )
             self._skip(partition, why)
 
     def _may_stop(self, work: _CompactionJob, waited_s: float, now: float) -> bool:

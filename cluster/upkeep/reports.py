@@ -164,7 +164,7 @@ class Reports:
     def receive(self, node_id: NodeId, message: list[object]) -> None:
         """Keeps a report. Raises MalformedMessageError."""
         if len(message) < 5:
-            raise MalformedMessageError("a report without all fields")
+            raise MalformedMessageError("a peer's status report has missing fields")
         version, build, upgrade, rows = message[1:5]
         if not (
             isinstance(version, str)
@@ -174,7 +174,7 @@ class Reports:
             and len(rows) <= _ROWS_MAX
             and all(_is_row(row) for row in rows)
         ):
-            raise MalformedMessageError("a report with fields of a wrong type")
+            raise MalformedMessageError("a peer's status report has fields of a wrong type")
         now = self._clock.monotonic()
         self._heard_at[node_id] = now
         self._versions[node_id] = version

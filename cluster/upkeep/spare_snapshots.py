@@ -42,7 +42,7 @@ class SpareSnapshots:
             self._end_check(*self._checking)
         if marks.headroom > marks.reserve // 2 + 3 * marks.data:
             if self._given_up:
-                logger.info("the disk has space again: states keep a snapshot")
+                logger.info("the disk has space again: snapshots are enabled again")
                 self._given_up.clear()
             return
         alone = {number for number in self._partitions if not is_replaceable(number)}
@@ -82,7 +82,7 @@ class SpareSnapshots:
             return
         if not self._given_up:
             logger.warning(
-                "the disk has no space for snapshots: until it has, only a backup can repair a"
-                " damaged state. Delete data, or enlarge the disk"
+                "the disk has no space for snapshots, so only a backup can repair a damaged "
+                "state. Delete data, or enlarge the disk"
             )
         self._given_up.add(number)

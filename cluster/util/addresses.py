@@ -109,13 +109,13 @@ def own_member(host_name: str, members: tuple[Member, ...]) -> Member:
         return found[0]
     if found:
         raise AddressError(
-            f"this machine's host name {host_name!r} matches several nodes ({_listed(found)}):"
-            " give this one's node_id (--id)"
+            f"this machine's host name {host_name!r} matches several nodes ({_listed(found)}): "
+            "set node_id (--id)"
         )
     raise AddressError(
-        f"this machine's host name {host_name!r} is not among the cluster's nodes"
-        f" ({_listed(list(members))}). If it is one of them, give its node_id (--id); a new node"
-        " gets their addresses as join (--join)"
+        f"this machine's host name {host_name!r} is not among the cluster's nodes "
+        f"({_listed(list(members))}). If it is one of them, set node_id (--id); for a new node, "
+        "pass their addresses as join (--join)"
     )
 
 
@@ -181,11 +181,13 @@ def _parse_member(part: str, position: int) -> Member:
     address_text, at_sign, zone = rest.partition("@")
     if at_sign:
         if not zone:
-            raise AddressError(f"member {part!r} has an empty zone: name it or leave out the @")
+            raise AddressError(
+                f"member {part!r} has an empty zone: add a zone name or remove the @"
+            )
         check_zone(zone, f"member {part!r}")
     address = parse_address(address_text)
     if address.port == 0:
-        raise AddressError(f"member {part!r} has port 0: other nodes need the real port")
+        raise AddressError(f"member {part!r} has port 0: other nodes need a fixed port")
     return Member(_parse_node_id(id_text, part), address, zone)
 
 
@@ -217,11 +219,11 @@ def _check_host(host: str, whole: str) -> None:
     if not host:
         raise AddressError(f"address {whole!r} has no host: write host:port")
     if not host.isascii() or not host.isprintable() or any(c in " ,=@[]/" for c in host):
-        raise AddressError(f"address {whole!r} has a host with characters that no host name has")
+        raise AddressError(f"address {whole!r} has invalid characters in its host name")
     labels = host.rstrip(".").split(".")
     too_long = len(host) > _HOST_LENGTH_MAX or any(len(x) > _LABEL_LENGTH_MAX for x in labels)
     if too_long or (not all(labels) and ":" not in host):
-        raise AddressError(f"address {whole!r} has a host that is no valid host name")
+        raise AddressError(f"address {whole!r} has an invalid host name")
 
 
 def check_machine(machine: str) -> None:
@@ -229,8 +231,8 @@ def check_machine(machine: str) -> None:
     is_word = machine.isascii() and machine.isprintable() and " " not in machine
     if len(machine) > MACHINE_LENGTH_MAX or not is_word:
         raise AddressError(
-            f"{machine[: MACHINE_LENGTH_MAX + 1]!r} is no name of a machine: give one word of at"
-            f" most {MACHINE_LENGTH_MAX} ASCII characters"
+            f"{machine[: MACHINE_LENGTH_MAX + 1]!r} is not a valid machine name: use one word of "
+            f"at most {MACHINE_LENGTH_MAX} ASCII characters"
         )
 
 

@@ -58,9 +58,9 @@ def _fifo(path):
 BREAKS = {
     "cannot read {certificate}: No such": lambda a, files: files.certificate.unlink(),
     "cannot read {key}: No such": lambda a, files: files.key.unlink(),
-    "{certificate} holds no certificate": lambda a, files: write(files.certificate, b"\xffjunk"),
-    "{key} holds no private key": lambda a, files: write(files.key, b""),
-    "{key} is not that of the certificate in {certificate}": lambda a, files: write(
+    "{certificate} contains no certificate": lambda a, files: write(files.certificate, b"\xffjunk"),
+    "{key} contains no private key": lambda a, files: write(files.key, b""),
+    "{key} does not match the certificate in {certificate}": lambda a, files: write(
         files.key, a.server("other").key.read_bytes()
     ),
     "{key} has a password": lambda a, files: a.server(password="sesame"),
@@ -96,7 +96,7 @@ async def test_a_node_does_not_start_with_them(authority, tmp_path):
         peer_listen="127.0.0.1:0",
         tls=files.config(files.key),
     )
-    with pytest.raises(StartError, match=r"server\.key holds no certificate"):
+    with pytest.raises(StartError, match=r"server\.key contains no certificate"):
         await Node(config).start()
     assert not config.data_dir.exists()
 
@@ -159,7 +159,7 @@ def test_a_disk_that_hangs_holds_no_tick_up(authority, monkeypatch):
         for _ in range(2):
             followed.clock.skipped_s += 60
             followed.certificates.tick()
-        assert "does not end" in followed.certificates.problem
+        assert "timed out" in followed.certificates.problem
         assert followed.serial() == files.serial
     finally:
         goes_on.set()
@@ -215,7 +215,7 @@ async def test_the_authorities_of_clients_change(tmp_path, monkeypatch, caplog):
             writer.write(resp("PING"))
             assert await reader.readline() == b"+PONG\r\n"
             write(old.path, new.path.read_bytes())
-            await until(lambda: "the files of [tls] have changed" in caplog.text)
+            await until(lambda: "the TLS files have changed" in caplog.text)
             assert [await gets_in(each) for each in contexts] == [False, False, True]
             writer.write(resp("PING"))
             assert await reader.readline() == b"+PONG\r\n"

@@ -194,9 +194,9 @@ async def test_certificate_unusable(tmp_path, monkeypatch):
     monkeypatch.setattr(certificates, "SETTLE_S", 0.05)
     async with served(tmp_path) as node:
         write(node.files.key, b"junk")
-        await until(lambda: "holds no" in node.core.certificates.problem)
+        await until(lambda: "contains no" in node.core.certificates.problem)
         said = await findings(node.nodes, ["certificate_unusable"], *over_tls(node))
-        assert f"{node.files.key} holds no private key" in said
+        assert f"{node.files.key} contains no private key" in said
         node.authority.server()
         await findings(node.nodes, [], *over_tls(node))
 
@@ -212,7 +212,7 @@ async def test_keys_behind(tmp_path):
             return [each.sentence for each in third._parts.describe.find()]
 
         control.broken = "for a test"
-        await until(lambda: "node 3 learns no changes of API keys" in str(sentences()))
+        await until(lambda: "node 3 receives no API key changes" in str(sentences()))
         removal = asyncio.create_task(nodes.remove_key("web"))
         await until(
             lambda: "catching up with the cluster's API keys" in str(third.monitor.issues())

@@ -187,7 +187,7 @@ def test_a_node_that_is_behind_tells_of_itself_and_serves_no_data():
         ({"access": "required", "secret": SECRET, "is_open": True}, "contradicts"),
         ({"trusted_networks": ["10.1.0.0/16"]}, "read, write or admin"),
         ({"trusted_networks": ["10.1.0.1/16 read"]}, "host bits set"),
-        ({"trusted_networks": ["10.1.0.0/16 read flo.engine"]}, "a namespace of your own"),
+        ({"trusted_networks": ["10.1.0.0/16 read flo.engine"]}, "must not be reserved"),
         ({"trusted_networks": ["::1 read"] * 1001}, "at most 1000"),
     ],
 )

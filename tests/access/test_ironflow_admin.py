@@ -106,7 +106,7 @@ def test_mistakes_make_no_key_and_repeat_none(closed):
             ({"name": name_of(key)}, 409, "exists"),
             ({"environment": "a"}, 400, "unknown API key field 'environment'"),
             ({"env_id": ""}, 400, "use 1 to 63"),
-            ({"env_id": "flo.engine"}, 400, "the engine's"),
+            ({"env_id": "flo.engine"}, 400, "reserved for the engine"),
             ({"role_ids": ["role_owner"]}, 400, "role_viewer or"),
             ({"role_ids": "admin"}, 400, "must be a list"),
             ({"expires_in": "soon"}, 400, "expires_in"),

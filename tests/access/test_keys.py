@@ -208,7 +208,7 @@ async def test_mistakes_are_refused_and_repetitions_change_nothing(tmp_path):
             (creation(b"a"), "exists: remove it"),
             (creation(b"b", key), "under another name"),
             (creation(b"a b"), "no name for a key"),
-            (creation(b"b", scope=b"flo.engine"), "the engine's"),
+            (creation(b"b", scope=b"flo.engine"), "reserved for the engine"),
             (creation(b"b", scope=b"\x00y"), "namespace"),
             (wire.KeyRemove(b"b"), "there is no key 'b'"),
         ):

@@ -172,7 +172,7 @@ async def test_a_replayed_handshake_is_noticed(caplog):
         await until(lambda: it.lower.failed_handshakes["malformed"] == 1)
         assert it.one.count("connected") == 1
         assert it.lower.connected(2)
-    assert "connection from 127.0.0.1: its TLS handshake failed" in caplog.text
+    assert "connection from 127.0.0.1: the TLS handshake failed" in caplog.text
 
 
 async def test_a_relay_that_ends_tls_on_both_sides_is_noticed(caplog):
@@ -198,7 +198,7 @@ async def test_a_relay_that_ends_tls_on_both_sides_is_noticed(caplog):
         await until(lambda: it.higher.failed_handshakes["unfinished"])
         assert it.two.calls == []
     assert b"client-2" in read, "the relay has passed on the true proof"
-    assert "somebody has replayed, relayed or changed its handshake" in caplog.text
+    assert "its handshake was replayed, relayed or modified" in caplog.text
 
 
 async def test_a_relay_that_removes_both_offers_of_tls_is_noticed():
@@ -246,7 +246,7 @@ async def test_a_changed_record_breaks_the_link_and_is_not_delivered(caplog):
         it.higher.flush()
         await it.one.saw("disconnected")
         assert it.one.messages() == []
-    assert "node 2: connection lost: a TLS record was changed on the way" in caplog.text
+    assert "node 2: connection lost: a TLS record was corrupted or modified" in caplog.text
 
 
 async def test_handshakes_of_tls_are_limited_in_number_and_time(caplog):
@@ -318,7 +318,7 @@ def test_the_end_of_tls_ends_the_link():
     converse(dialer, acceptor)
     with pytest.raises(ssl.SSLWantReadError):
         dialer.tls._session.unwrap()
-    with pytest.raises(TlsError, match="it ended TLS"):
+    with pytest.raises(TlsError, match="closed the TLS session"):
         acceptor.tls.decrypt(dialer.tls.encrypt(b"") + b"and more")
 
 

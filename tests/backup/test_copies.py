@@ -115,7 +115,7 @@ async def test_without_an_intact_copy_the_other_rows_are_served(
                 await cluster.kill()
                 await cluster.start()
         await until(lambda: cluster.running[1]._parts.describe.vitals.degraded == (0,))
-        assert ("withdrew the unanswered" in caplog.text) == (first == "write")
+        assert ("discarded the unacknowledged" in caplog.text) == (first == "write")
         assert "  mv " not in caplog.text, "the damaged state is the only one"
         assert "--salvage" in (await cluster.flo("doctor")).stdout
         ran = await cluster.flo("--timeout", "1s", "backup", "create", tmp_path / "backups")

@@ -279,12 +279,12 @@ async def test_replay_finds_a_follower_whose_state_differs_from_its_leaders(tmp_
         ):
             await cluster.create(tmp_path / "backups")
     for said in _refusals(tmp_path / "backups"):
-        assert "another digest of partition 0" in said
+        assert "partition 0 that does not match" in said
         assert _file_name(tmp_path / "backups") in said
     ran = flo(
         "restore", tmp_path / "backups", "--data-dir", tmp_path / "anyway", "--allow-mismatch"
     )
-    assert (ran.exit_code, "another digest of partition 0" in ran.stderr) == (0, True)
+    assert (ran.exit_code, "partition 0 that does not match" in ran.stderr) == (0, True)
     assert (tmp_path / "anyway" / "founding.json").exists()
 
 

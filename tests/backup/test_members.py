@@ -117,7 +117,7 @@ def test_a_replica_that_no_configuration_names_is_an_unfinished_copy(changed, tm
     write_sealed(source / local_replicas.FILE, held, os.fsync)
     other = folder / f"node-{holders[1]}"
     said = refusal(source, other, "--data-dir", tmp_path / "new")
-    assert f"partition 0 ({source} has not finished its copy)" in said
+    assert f"partition 0 ({source} has not finished receiving its replica)" in said
 
 
 async def test_follow_goes_on_in_its_set_while_a_disk_is_lost_and_replicas_leave(tmp_path):

@@ -229,7 +229,7 @@ async def test_nodes_of_two_clusters_and_a_time_are_refused(old, tmp_path):
         pass
     other, new = tmp_path / "other" / "node-2", ("--data-dir", tmp_path / "new")
     assert read_founding(other) == read_founding(old[1])
-    assert "of another cluster" in refusal(old[1], other, *new)
+    assert "belongs to another cluster" in refusal(old[1], other, *new)
     assert "--at is for backups" in refusal(old[1], *new, "--at", "1h ago", exit_code=2)
 
 

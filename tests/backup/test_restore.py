@@ -222,7 +222,7 @@ async def test_a_lost_disk_is_repaired_in_a_restored_cluster(old, tmp_path):
         (["--cluster", "a:1,a:1"], "the same address"),
         (["--drop-runs"], "needs --partitions"),
         (["--allow-empty"], "a backup has all partitions"),
-        (["{folder}/node-1"], "give one backup"),
+        (["{folder}/node-1"], "pass one backup"),
         (["--data-dir", "{folder}/node-1/../backups/new"], "is within"),
     ],
 )

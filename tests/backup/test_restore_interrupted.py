@@ -173,7 +173,7 @@ def test_it_goes_on_but_not_after_a_reboot(old, tmp_path, applied, monkeypatch, 
     total = len(applied)
     for name in ("same", "rebooted"):
         interrupt(arguments(name), applied, total // 2)
-    assert "going on" in flo(*arguments("same")).stderr
+    assert "resuming the interrupted" in flo(*arguments("same")).stderr
     assert 0 < len(applied) <= total - total // 2
     applied.clear()
     monkeypatch.setattr(staging, "read_boot_id", lambda: "another")
@@ -214,11 +214,11 @@ def test_a_killed_process_and_one_without_room_are_finished(old, tmp_path):
     limit += "; resource.setrlimit(resource.RLIMIT_NOFILE, (10, most[1]))"
     full = in_process(limit, *arguments)
     assert (full.returncode, full.stderr.count("\n")) == (3, 1), full.stderr
-    assert "Make room" in full.stderr
+    assert "Free disk space" in full.stderr
     kill = "import os; os.link = lambda *_: os.kill(os.getpid(), 9)"
     assert in_process(kill, *arguments, "--cluster", MEMBERS).returncode == -signal.SIGKILL
     assert is_refused(tmp_path / "new" / "node-2", 2, MEMBERS)
-    assert "going on" in flo(*arguments).stderr
-    assert "that is complete" in refusal(*arguments[1:])
+    assert "resuming the interrupted" in flo(*arguments).stderr
+    assert "that restore is complete" in refusal(*arguments[1:])
     flo_json("restore", old / "backups", "--data-dir", tmp_path / "whole")
     assert content_of(tmp_path / "new") == content_of(tmp_path / "whole")

@@ -77,7 +77,7 @@ def restoring(old, folder, fault):
 @pytest.mark.parametrize(
     ("fault", "code", "message"),
     [
-        ("resource.setrlimit(resource.RLIMIT_FSIZE, (8192, 8192))", 3, "Make room"),
+        ("resource.setrlimit(resource.RLIMIT_FSIZE, (8192, 8192))", 3, "Free disk space"),
         ("file.write_bytes(file.read_bytes().replace(b'key-', b'kez-'))", 1, "state is unusable"),
         ("moving.Move.home = lambda *_: 1", 1, "restore with --processes 1"),
         ("os.kill(os.getpid(), 9)", 3, "was killed by signal 9"),
@@ -96,7 +96,7 @@ def test_a_failure_ends_all_processes_and_the_next_try_finishes(
     assert message in errors
     assert "Traceback" not in errors
     again = flo(*arguments(old, tmp_path / "new", 1))
-    assert ("going on" in again.stderr) == (code != 1)
+    assert ("resuming the interrupted" in again.stderr) == (code != 1)
     assert content_of(tmp_path / "new") == content_of(old / "whole")
 
 

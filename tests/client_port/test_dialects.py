@@ -335,16 +335,16 @@ async def test_a_taken_address_is_named(tmp_path):
 @pytest.mark.parametrize(
     ("given", "told"),
     [
-        ("flo-js", "give a dialect, an address"),
-        ([9010], "give a dialect, an address"),
-        (9010, "give a dialect, an address"),
-        ("flo-js a:9010 tls", "perhaps plain"),
+        ("flo-js", "expected a dialect, an address"),
+        ([9010], "expected a dialect, an address"),
+        (9010, "expected a dialect, an address"),
+        ("flo-js a:9010 tls", "optionally .plain."),
         ("js a:9010", "the dialects are flo-js, flo-js-late, flo-python-0.1.1"),
         ("flo-js a:b", "a:b"),
-        ("flo-js a:0", "other than 0"),
+        ("flo-js a:0", "port 0 is not allowed"),
         ("flo-js a:9000", "port 9000, which listen already uses"),
         ("flo-js a:9010, flo-js-late b:9010", "which dialect_listen already uses"),
-        ("flo-js a:9010 plain", "leave that word out"),
+        ("flo-js a:9010 plain", "remove the word 'plain'"),
         ([f"flo-js a:{9010 + n}" for n in range(17)], "at most 16"),
     ],
 )

@@ -81,7 +81,7 @@ def test_a_wrong_setting_prevents_a_restart(tmp_path):
     service = Service(tmp_path)
     service.file.write_text(service.file.read_text().replace("secret_file", "# secret_file"))
     code, message = service.failure()
-    assert "needs the cluster's secret" in message
+    assert "needs the cluster secret" in message
     assert code in unit()["RestartPreventExitStatus"].split()
 
 

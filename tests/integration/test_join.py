@@ -192,7 +192,9 @@ async def test_a_join_waits_while_the_first_node_cannot_store_it(tmp_path, monke
         with monkeypatch.context() as patch:
             patch.setattr(DataDirectory, "store_document", fail)
             joining = asyncio.create_task(nodes.start(2))
-            await until(lambda: "cannot store its members" in caplog.text, "it tells why it waits")
+            await until(
+                lambda: "cannot store its member list" in caplog.text, "it tells why it waits"
+            )
         await asyncio.wait_for(joining, 60)
         await plan_reached(nodes)
 
@@ -203,8 +205,8 @@ async def test_mistakes_are_named_and_add_no_member(tmp_path):
         await until(lambda: nodes.running[1]._network.connected(2), "node 2 is linked")
         first, port = nodes.peers[1], nodes.config(3).peer_listen.port
         for settings, complaint in [
-            ({"secret": SECRET}, "it has another cluster secret"),
-            ({"join": str(nodes.config(1).listen)}, "give --join that port"),
+            ({"secret": SECRET}, "has a different cluster secret"),
+            ({"join": str(nodes.config(1).listen)}, "pass the peer port to --join"),
             ({"peer_listen": f"0.0.0.0:{port}"}, "means every interface"),
             ({"peer_listen": first, "join": nodes.peers[2]}, "cannot listen on"),
             ({"join": nodes.peers[3]}, "which is this node"),
@@ -220,7 +222,7 @@ async def test_mistakes_are_named_and_add_no_member(tmp_path):
 
 @pytest.mark.parametrize(
     ("host", "complaint"),
-    [("elsewhere", "this node has the loopback address"), ("0.0.0.0", "no address of its own")],
+    [("elsewhere", "this node has the loopback address"), ("0.0.0.0", "no address to advertise")],
 )
 async def test_a_first_node_with_a_wrong_address_is_restarted(tmp_path, host, complaint):
     async with nodes_here(tmp_path, founders=1) as nodes:
@@ -272,10 +274,10 @@ async def test_an_address_that_a_node_has_told_survives_a_restart(tmp_path):
     ("settings", "complaint"),
     [
         ({"join": "a"}, "has no port"),
-        ({"join": "a:0"}, "is no address of a node"),
-        ({"join": "0.0.0.0:9500"}, "is no address of a node"),
+        ({"join": "a:0"}, "is not a valid node address"),
+        ({"join": "0.0.0.0:9500"}, "is not a valid node address"),
         ({"join": [f"a:{n}" for n in range(1, 66)]}, "at most 64"),
-        ({"join": "a:1", "peer_listen": "b:0"}, "need the real port"),
+        ({"join": "a:1", "peer_listen": "b:0"}, "need a fixed port"),
         ({"zone": "a b"}, "a zone is one word"),
     ],
 )

@@ -174,7 +174,7 @@ async def test_a_single_node_refuses_to_start_and_is_restored_with_a_warning(tmp
         with pytest.raises(StartError, match="flo restore"):
             await nodes.start(1)
     ran = await asyncio.to_thread(flo, "restore", path, "--data-dir", tmp_path / "new/node-1")
-    assert "has lost its end" in ran.stderr
+    assert "is truncated" in ran.stderr
     async with nodes_here(tmp_path / "new", founders=1) as nodes:
         await check_written(nodes, 6)
 

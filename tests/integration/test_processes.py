@@ -153,7 +153,7 @@ async def check_a_killed_member(machine):
     public, first, second = machine.client_ports[1], pid_of(machine, 0), pid_of(machine, 1)
     with machine.frozen(1):  # The supervisor, so that the member stays away.
         os.kill(second, signal.SIGKILL)
-        await until(lambda: "node 2: it does not answer" in http(public, "/ready")[1])
+        await until(lambda: "node 2: the member does not respond" in http(public, "/ready")[1])
         # A dying process may close its links before its share of the port.
         await until(lambda: 'flo_ready{member_id="2"} 0.0' in http(public, "/metrics")[1])
     await until(lambda: pid_of(machine, 1) != second)

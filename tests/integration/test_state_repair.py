@@ -67,7 +67,7 @@ async def test_each_kind_of_damage_is_repaired_after_the_start(nodes, caplog):
         await write(nodes, 10, tag=name)
         await nodes.start(3)
         await is_repaired(nodes)
-        assert "partition 0: installing the copy" in caplog.text, name
+        assert "partition 0: installing a peer's state" in caplog.text, name
         assert "partition 1: installing" not in caplog.text, name
     await nodes.stop(1)
     await write(nodes, 20, tag="it still votes")
@@ -140,7 +140,7 @@ async def test_a_replica_that_lags_beyond_the_log_is_no_source(nodes, caplog):
     await damage(nodes, cut)
     await nodes.stop(1)
     await nodes.start(2, 3)
-    await until(lambda: "the log here begins after" in caplog.text)
+    await until(lambda: "this node's log begins after" in caplog.text)
     reports = nodes.running[2]._reports
     await until(lambda: reports.has_running_replica(3, 1))
     assert not reports.has_running_replica(3, 0)
@@ -158,4 +158,4 @@ async def test_the_control_partition_gets_a_copy_if_state_and_snapshot_are_lost(
         shutil.rmtree(nodes.data_dir(3) / folder / str(CONTROL))
     await nodes.start(3)
     await until(lambda: nodes.running[3]._parts.groups[CONTROL].serves)
-    assert f"partition {CONTROL}: installing the copy" in caplog.text
+    assert f"partition {CONTROL}: installing a peer's state" in caplog.text

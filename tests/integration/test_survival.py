@@ -68,7 +68,9 @@ async def test_a_node_that_missed_more_than_a_link_may_hold_catches_up(
         await client.kv.put("last", b"one")
     await check_replicas_agree(cluster)
     for sender in (1, 2):
-        assert "wait for it" not in (cluster.directory / f"node-{sender}.log").read_text()
+        assert (
+            "are queued for the peer" not in (cluster.directory / f"node-{sender}.log").read_text()
+        )
 
 
 async def test_two_nodes_of_three_are_enough_and_one_is_not(cluster: LocalCluster) -> None:

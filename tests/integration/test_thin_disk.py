@@ -72,7 +72,7 @@ async def test_state_whose_file_was_cut_short_ends_the_node_once(tmp_path: Path)
         assert b"Bus error" in (cluster.directory / "node-1" / "crash").read_bytes()
         cluster.start(1)
         assert "Bus error" in log.read_text(), "it says why"
-        assert "the disk has lost some" in log.read_text()
+        assert "it was truncated" in log.read_text()
         async with FloClient(cluster.endpoints) as client:
             for number in range(10):
                 found = await client.kv.get(f"key-{number}")

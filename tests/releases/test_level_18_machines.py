@@ -29,7 +29,7 @@ async def test_a_second_member_waits_for_all_nodes_and_then_raises_the_level(tmp
         member = {"machine": "m", "member": 1, "member_count": 2, "join": first.config.own.address}
         joining = asyncio.create_task(start(NodeConfig(tmp_path / "second", **own, **member)))
         stack.callback(joining.cancel)
-        await until(lambda: "it has to run on node 3 as well" in caplog.text, "it tells why")
+        await until(lambda: "has to run on node 3 as well" in caplog.text, "it tells why")
         assert first._data.directory.level == FREEZES
         assert first._parts._topology.document.siblings(1) == (1,)
 

@@ -32,7 +32,9 @@ async def has_caught_up(cluster, node):
 
 async def is_held(cluster):
     """Whether all nodes know the new level, and only the hold keeps them from it."""
-    return all("it is held" in json.dumps(each) for each in (await cluster.statuses()).values())
+    return all(
+        "upgrade is held" in json.dumps(each) for each in (await cluster.statuses()).values()
+    )
 
 
 @pytest.mark.early

@@ -31,7 +31,7 @@ def repaired(caplog, plan):
     run = run_of(replace(plan, events=tuple(sorted(events))))
     with caplog.at_level(logging.INFO, "flo.snapshot"):
         run.execute()
-    return sum("installing the copy" in each for each in caplog.messages)
+    return sum("installing a peer's state" in each for each in caplog.messages)
 
 
 @pytest.mark.parametrize("size", [3, 5])

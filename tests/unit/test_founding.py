@@ -54,9 +54,9 @@ def test_ipv6_is_stored_without_brackets() -> None:
         ("localhost:65536", "must be 0..65535"),
         (":9000", "has no host"),
         ("::1:9000", "write an IPv6 host in brackets"),
-        ("a b:1", "characters that no host name has"),
-        ("a..b:1", "no valid host name"),
-        ("a" * 64 + ":1", "no valid host name"),
+        ("a b:1", "invalid characters in its host name"),
+        ("a..b:1", "an invalid host name"),
+        ("a" * 64 + ":1", "an invalid host name"),
     ],
 )
 def test_a_bad_address_is_explained(text: str, complaint: str) -> None:
@@ -146,11 +146,11 @@ def test_two_directories_have_two_incarnations(tmp_path: Path) -> None:
     [
         (
             BootstrapParameters(parse_members("1=a:1@east,2=b:1@west")),
-            "node ids differs: .* bootstrapped with 1, 2, 10, this start gives 1, 2",
+            "node ids differs: .* bootstrapped with 1, 2, 10, but the node was started with 1, 2",
         ),
         (
             BootstrapParameters(THREE, replication=2),
-            "replication differs: .* 3, this start gives 2",
+            "replication differs: .* 3, but the node was started with 2",
         ),
         (BootstrapParameters(THREE, partition_count=9), "partition count differs: .* 8, .* 9"),
         (BootstrapParameters(THREE, cluster_name="x"), "cluster name differs: .* flo, .* x"),
@@ -188,7 +188,9 @@ def test_values_not_given_are_those_stored(tmp_path: Path) -> None:
 
 def test_data_of_another_node_is_refused(tmp_path: Path) -> None:
     opened(tmp_path, 1).close()
-    with pytest.raises(FoundingMismatch, match="belongs to node 1, this start is node 2"):
+    with pytest.raises(
+        FoundingMismatch, match="belongs to node 1, but this node was started as node 2"
+    ):
         opened(tmp_path, 2)
 
 

@@ -382,7 +382,8 @@ def test_a_command_of_a_later_level_is_refused_until_then(monkeypatch):
     reason, text = cluster.upgrade.refuse_new(cluster.partition, command)
     assert reason == Reason.UNKNOWN_OP
     assert text.decode() == (
-        f"this is available after the upgrade to Flo {LEVELS[-1].release}: it has to run on node 3"
+        f"this is available after the upgrade to Flo {LEVELS[-1].release}: that release has"
+        f" to run on node 3"
         " as well"
     )
     cluster.connect(3)
@@ -414,7 +415,7 @@ def test_what_an_upgrade_waits_for_is_told():
     release = LEVELS[-1].release
     cluster.connect(2)
     assert cluster.upgrade.pending() == (
-        f"level {NEWEST}, of Flo {release}: it has to run on node 3 as well"
+        f"level {NEWEST}, of Flo {release}: that release has to run on node 3 as well"
     )
     cluster.partition.replica.level = NEWEST
     assert cluster.upgrade.pending() is None

@@ -39,7 +39,7 @@ def test_the_server_does_not_find_its_package(tmp_path: Path) -> None:
     code, errors = said(tmp_path, "-c", "import cluster")
     assert code == 1
     assert f"`import flo` finds {tmp_path / 'flo' / '__init__.py'}" in errors
-    assert "give it an environment of its own" in errors
+    assert "install it in a separate environment" in errors
 
 
 def test_the_official_sdk_was_installed_over_ours(tmp_path: Path) -> None:

@@ -149,7 +149,7 @@ def test_the_last_of_several_repairs_counts(tmp_path: Path) -> None:
     judge.close()
     judge = opened(tmp_path / "1", 1)
     assert refused(judge, first) == RefusalCode.INCARNATION, "it is remembered"
-    with pytest.raises(IncarnationMismatch, match="gets new copies"):
+    with pytest.raises(IncarnationMismatch, match="copies its replicas"):
         judge.remember_peer(2, first.incarnation, first.generation)
     for directory in (judge, first, second):
         directory.close()

@@ -56,7 +56,9 @@ def _salvage(
     if number == CONTROL and Table.KV in tables and not (states.api_keys() or KeyTable()).is_closed:
         write_keys(states, KeyTable()._replace(version=1 << 32, is_closed=True))
         lost.append(
-            LostObject(number, "any API keys: clients need one, which --secret-file can create")
+            LostObject(
+                number, "any API keys: clients need one, so run `flo key create` with --secret-file"
+            )
         )
     return lost
 

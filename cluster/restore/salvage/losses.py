@@ -17,7 +17,7 @@ _ID = 8
 _OBJECTS = {
     b"q": "the settings of queue",
     b"s": "the settings of stream",
-    b"k": "the kept settings of a group of stream",
+    b"k": "the retained settings of a consumer group of stream",
     b"f": "the settings of function",
     b"y": "system key",
 }

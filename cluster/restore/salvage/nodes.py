@@ -56,7 +56,7 @@ def _batches(
     copy: NodeReplica | None, end: int | None, damage: str, after: int
 ) -> Iterator[list[Entry]]:
     if copy is None or after < copy.base:
-        raise BackupError(damage or "the log does not continue the state")
+        raise BackupError(damage or "the log does not continue from the state's last applied entry")
     yield from copy.batches(after, min(copy.last, end or copy.last))
     if damage:
         raise BackupError(damage)

@@ -67,7 +67,7 @@ def salvage(states: States, number: int, origin: SalvageSource, advance: Advance
             replayer.machine.load(stored)
         try:
             if not is_placed:
-                raise BackupError("the state has lost its position in the log")
+                raise BackupError("the state's last applied log index is unreadable")
             for entries in origin.batches(replayer.machine.applied_index):
                 replayer.apply(store, entries)
                 advance(0)

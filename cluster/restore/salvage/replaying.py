@@ -112,10 +112,10 @@ class Replayer:
         try:
             result = run(context, command)
         except INCONSISTENT:
-            self._lose(f"{self._name(command)}, or a part of it: it needs a lost row")
+            self._lose(f"{self._name(command)}, or a part of it: it depends on a lost row")
             return (int(Reason.INTERNAL),)
         if result[0] in (Reason.CAS_MISMATCH, Reason.CONDITION_FAILED):
-            self._lose(f"possibly {self._name(command)}: its condition does not hold")
+            self._lose(f"possibly {self._name(command)}: its precondition failed during replay")
         return result
 
     def _name(self, command: DecodedCommand) -> str:

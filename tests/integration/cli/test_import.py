@@ -182,7 +182,7 @@ def test_a_file_that_is_not_there(live: Live, tmp_path: Path) -> None:
 def test_what_no_node_takes_is_named(written: Written) -> None:
     refused = written.bring(written.data(written.key("_flo:mine")))
     assert refused.exit_code == 3
-    assert "'_flo:mine': names that begin with this are reserved" in refused.stderr
+    assert "'_flo:mine': names that begin with '_flo:' are reserved" in refused.stderr
     assert "resumes it" not in refused.stderr
     refused = written.bring(written.data(written.key("large", "v" * ((16 << 20) + 1))))
     assert "'large': value of 16777217 bytes: at most 16777216" in refused.stderr

@@ -139,7 +139,9 @@ async def test_another_cluster_needs_the_key_of_what_it_imports(started, app):
         assert [each.name for each in await client.secrets.list()] == ["S", "T"]
         worker = client.new_worker(app)
         working = asyncio.create_task(worker.start())
-        with pytest.raises(RunFailedError, match=r"lacks the key of the secret 'S'.*set it again"):
+        with pytest.raises(
+            RunFailedError, match=r"lacks the key to decrypt the secret 'S'.*set the secret again"
+        ):
             await client.call(needs, timeout=PATIENCE_S)
         await put(client, "S", "again")
         assert await client.call(needs, timeout=PATIENCE_S) == "again"

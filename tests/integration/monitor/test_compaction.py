@@ -109,10 +109,10 @@ async def test_no_room_to_compact(one, monkeypatch):
     await until(lambda: reclaiming._shrunk_at, "it has noticed the free pages")
     assert not reclaiming.problem
     one.clocks[1].skipped_s += SHRUNK_FOR_S
-    async with one.finding("no_room_to_compact", "node 1 cannot give the space"):
+    async with one.finding("no_room_to_compact", "node 1 cannot reclaim the space"):
         ran = await one.flo("cluster", "compact")
         assert ran.exit_code == 3
-        assert "of free space, and has 1.0 MiB" in ran.stderr
+        assert "of free space, but only 1.0 MiB" in ran.stderr
         reclaiming.free_bytes = lambda: None
         one.clocks[1].skipped_s += 60
     await until(lambda: not reclaiming.left, "it is compacted")

@@ -78,7 +78,7 @@ def fault():
 async def test_node_unreachable(three: Watched) -> None:
     await three.stop(3)
     async with three.finding("node_unreachable", "node 3 is unreachable") as found:
-        assert found["advice"].startswith("if node 3 does not run, start it")
+        assert found["advice"].startswith("if node 3 is not running, start it")
         await three.start(3)
 
 
@@ -86,7 +86,7 @@ async def test_distant_node(three: Watched, fault: pytest.MonkeyPatch) -> None:
     """Each round trip counts as long; tests/unit/node/test_distance.py has the threshold."""
     fault.setattr("cluster.monitor.round_trips.DISTANT_MS", -1)
     fault.setattr("cluster.monitor.round_trips.LASTING_S", 0.0)
-    async with three.finding("distant_node", "node 1 is far from nodes 2 and 3"):
+    async with three.finding("distant_node", "node 1 has high latency to nodes 2 and 3"):
         fault.undo()
 
 
@@ -172,8 +172,8 @@ async def test_not_connected(three: Watched, fault: pytest.MonkeyPatch) -> None:
 async def test_not_accepted(tmp_path: Path) -> None:
     async with Watched(tmp_path, 3) as nodes:
         await nodes.start(3)
-        async with nodes.finding("not_accepted", "node 3 does not take part before", at=3) as found:
-            assert any("node 3 does not take part" in each for each in nodes.issues(3))
+        async with nodes.finding("not_accepted", "node 3 cannot participate until", at=3) as found:
+            assert any("node 3 cannot participate" in each for each in nodes.issues(3))
             assert found["advice"].startswith("start nodes 1 and 2")
             await nodes.start(1, 2)
         await nodes.ready()
@@ -218,7 +218,7 @@ async def test_clocks_differ(three: Watched) -> None:
     three.clocks[3].wall_ahead_s = -60
     async with three.finding("clocks_differ", "the clock of node 3 is") as found:
         assert (await three.scrape()).sum("flo_peer_clock_offset_seconds", node="3") < -1
-        assert found["advice"].endswith("set the clock of node 3")
+        assert found["advice"].endswith("synchronize the clock of node 3")
         three.clocks[3].wall_ahead_s = 0
 
 
@@ -301,7 +301,7 @@ async def test_disk_filling(one: Watched, monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr("cluster.monitor.disk.EVERY_S", 0.01)
     monkeypatch.setattr(os, "statvfs", statvfs)
     await one.start(1)
-    async with one.finding("disk_filling", "is full in 3 hours at the current rate") as found:
+    async with one.finding("disk_filling", "will be full in 3 hours at the current rate") as found:
         assert re.search(r"has [\d.]+ KiB of state, 512.0 KiB of log", found["sentence"])
         for command in re.findall(r"`flo (.*?)`", found["advice"]):
             assert (await one.flo(*command.split())).exit_code == 0
@@ -341,7 +341,7 @@ async def test_slow_syncs(
         one.finding("slow_syncs", "of the syncs of node 1 take more than") as found,
     ):
         assert str(one.data_dir(1)) in found["sentence"]
-        assert found["advice"].endswith("give node 1 a faster one")
+        assert found["advice"].endswith("move node 1 to a faster disk")
         fault.undo()
 
 
@@ -423,7 +423,7 @@ async def test_replica_stopped(one: Watched, caplog: pytest.LogCaptureFixture) -
     await eventually("the replica stops for good", has_stopped)
     async with one.finding("replica_stopped", "has stopped: CorruptState") as found:
         await until(lambda: found["sentence"] in one.issues(1), "/ready says the same")
-        assert found["advice"] == "the log of node 1 names the file, and the commands that help"
+        assert found["advice"] == "the log of node 1 names the file and the repair commands"
         await until(lambda: "\n  mv " in caplog.text, "the log has the command")
         await one.stop(1)
         command = re.findall(r"^  (mv .*)$", caplog.text, re.MULTILINE)[0]
@@ -455,8 +455,8 @@ async def test_replica_behind(three: Watched, monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(os, "fdatasync", fdatasync)
     try:
         async with three.client() as client, repeating(lambda: client.kv.put("k", b"v")):
-            async with three.finding("replica_behind", "node 3 does not catch up") as found:
-                await until(lambda: "not catch up" in str(three.issues(3)), "it is not ready")
+            async with three.finding("replica_behind", "node 3 is not catching up") as found:
+                await until(lambda: "not catching up" in str(three.issues(3)), "it is not ready")
                 assert found["advice"].endswith("check its disk and network")
                 works.set()
             # Under load, too.
@@ -474,7 +474,7 @@ async def test_copy_stalled(
     await write(three, 3 * LOG_BYTES_MAX // VALUE_BYTES)
     _fill(fault, three.data_dir(3) / "snapshots")
     await three.start(3)
-    async with three.finding("copy_stalled", "to node 3 stands still") as found:
+    async with three.finding("copy_stalled", "to node 3 has stalled") as found:
 
         async def is_shown() -> bool:
             scrapes = [await three.scrape(node) for node in (1, 2)]
@@ -520,7 +520,7 @@ async def test_partition_overloaded(one: Watched, monkeypatch: pytest.MonkeyPatc
         one.finding("partition_overloaded", "the busiest names: default/hot") as found,
     ):
         assert (await one.scrape()).sum("flo_refused_total", reason="overload") > 0
-        assert found["advice"].startswith("let clients send less at a time")
+        assert found["advice"].startswith("reduce the clients' concurrency")
         at_a_time[0] = 1
 
 
@@ -787,7 +787,7 @@ async def test_projection_stopped(one: Watched, soon: None) -> None:
     async with one.client() as client:
         async with _serving(client, app):
             await client.emit("order.placed", {})
-            async with one.finding("projection_stopped", "its code fails at an event") as found:
+            async with one.finding("projection_stopped", "its handler fails on an event") as found:
                 assert (found["namespace"], found["projection"]) == ("default", "orders/day")
                 assert "AssertionError" in await _follow(one, found, "ls")
                 broken.clear()

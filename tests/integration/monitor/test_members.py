@@ -61,7 +61,12 @@ async def test_a_dead_node_is_replaced_as_advised_and_forgotten(three: Watched, 
     table = three.running[1]._parts.describe.partition_table()
     for row in table.partitions:
         assert sorted(row.replicas) == sorted(three.endpoints.split(","))
-    for line in ("node 4 was added", "node 3 was removed", "has caught up", "plan is reached"):
+    for line in (
+        "node 4 was added",
+        "node 3 was removed",
+        "has caught up",
+        "rebalancing is complete",
+    ):
         await until(lambda line=line: line in caplog.text, line)
 
 
@@ -104,10 +109,12 @@ async def test_a_copy_that_stands_still_holds_up_a_removal(three: Watched, monke
             "cannot create a replica ([Errno 28] No space left on device); the removal of node 3"
         )
         async with three.finding("copy_stalled", words):
-            assert "this node is still getting its copy" in three.issues(4)[0]
+            assert "this node is still receiving its replica" in three.issues(4)[0]
             assert "node 3 is being removed" in (await _doctor(three))["changes"]
             await three.stop(4)
-            async with three.finding("copy_stalled", "it is unreachable; the removal") as found:
+            async with three.finding(
+                "copy_stalled", "the node is unreachable; the removal"
+            ) as found:
                 assert found["advice"].startswith("start node 4, or add a node")
                 disk.undo()
                 await three.start(4)

@@ -121,7 +121,7 @@ async def test_replicas_differ(three):
     ran = await three.flo("cluster", "verify")
     assert ran.exit_code == 1
     assert "partition 0, node 3: differs: " in ran.stdout
-    assert "they run different releases" in ran.stdout
+    assert "the nodes run different releases" in ran.stdout
     async with three.finding("replicas_differ", "partition 0: "):
         assert not set_aside(three, 3)
         participant.release = release

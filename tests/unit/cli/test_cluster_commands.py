@@ -111,7 +111,7 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
         "code": "replica_learning",
         "severity": "warning",
         "sentence": learning,
-        "advice": "keep the other nodes running until it has caught up",
+        "advice": "keep the other nodes running until the repaired node has caught up",
         "nodes": [1],
         "partitions": [0],
     }
@@ -247,7 +247,12 @@ def test_a_healthy_partition_is_no_problem() -> None:
     [
         (0, (1,), (2, 3), "nodes 2 and 3 are unreachable, 2 of 3 replicas are needed"),
         (1, (2,), (1,), "node 1 is unreachable, 2 of 2 replicas are needed"),
-        (3, (1, 2), (3,), "node 3 led it and is unreachable, the others elect a new one"),
+        (
+            3,
+            (1, 2),
+            (3,),
+            "the previous leader, node 3, is unreachable, and an election is in progress",
+        ),
         (0, (1, 2), (3,), "an election is in progress"),
     ],
 )
@@ -264,8 +269,8 @@ def test_what_ails_a_replica_is_said() -> None:
     replicas = (_replica(1, broken="WalDamaged: record 7"), _replica(2, disk_full=True), shut_out)
     stopped, full, out, *_ = _problems(Partition(0, 2, 3, replicas, ()))
     assert stopped == "partition 0: the replica on node 1 has stopped: WalDamaged: record 7"
-    assert full == "partition 0: node 2 takes no writes: its disk is full"
-    assert out.startswith("partition 0: node 3 does not take part")
+    assert full == "partition 0: node 2 refuses writes: its disk is full"
+    assert out.startswith("partition 0: node 3 cannot participate")
 
 
 def test_partitions_with_one_trouble_share_a_line() -> None:

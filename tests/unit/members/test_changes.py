@@ -83,15 +83,20 @@ def test_a_repeated_command_changes_nothing(order):
         ("---", (wire.SET, 0, 0, ((1, b"a b"),)), {}, "is no zone"),
         ("---", (wire.SET, 0, 0, ((1, b"\xff"),)), {}, "is no zone"),
         ("----", (wire.REMOVE, 1), {"away": (2, 3)}, "no majority in .*first start nodes 2 and 3"),
-        ("-", (wire.DRAIN, 1), {}, "no other node could lead .* and 3 more: give the cluster"),
+        (
+            "-",
+            (wire.DRAIN, 1),
+            {},
+            "no other node could lead .* and 3 more: first grow the cluster",
+        ),
         ("---", (wire.DRAIN, 1), {"away": (2, 3)}, "first start nodes 2 and 3"),
         ("---", (wire.UPGRADE,), {"level": 13, "away": (3,)}, "node 3.*--force"),
-        ("---", (wire.FORCE_UPGRADE,), {"level": 13, "old": (3,)}, "not known to node 3"),
+        ("---", (wire.FORCE_UPGRADE,), {"level": 13, "old": (3,)}, "not supported by node 3"),
         (
             "---",
             (wire.FORCE_UPGRADE,),
             {"level": 13, "old": (3,), "away": (3,), "elsewhere": (3,)},
-            "not known to node 3",
+            "not supported by node 3",
         ),
     ],
 )
@@ -129,11 +134,11 @@ def test_force_passes_over_an_old_node_that_is_away_and_ends_a_hold():
     scene = {"level": 13, "old": (3,), "away": (3,)}
     raised = carried_out(held, wire.FORCE_UPGRADE, **scene)
     assert (raised.is_held, raised.level) == (False, 14)
-    assert "node 3 must have Flo 0.12.0" in notes_of(held, wire.FORCE_UPGRADE, **scene)
+    assert "node 3 must run Flo 0.12.0" in notes_of(held, wire.FORCE_UPGRADE, **scene)
 
 
 def test_notes_tell_who_votes():
     assert "each partition has one voter" in notes_of(founded("---"), wire.SET, 0, 2)
-    assert "only keeps a copy" in notes_of(founded("----"), wire.SET, 0, 4)
+    assert "does not vote" in notes_of(founded("----"), wire.SET, 0, 4)
     assert "keep voting" in notes_of(founded("---", 2), wire.REBALANCE)
     assert not notes_of(founded("---"), wire.REBALANCE)

@@ -162,7 +162,7 @@ def test_a_machine_is_drained_removed_renamed_and_zoned_as_a_whole():
         changes.remove(left, 1, machine=True)
     renamed = changes.set_machine(document, 6, "moved")
     assert (renamed.siblings(2), renamed.plan) == ((2, 6), document.plan)
-    with pytest.raises(ChangeRefused, match="node 1 is on another machine with the name m1"):
+    with pytest.raises(ChangeRefused, match=r"node 1 is on another machine than .* named m1"):
         changes.set_machine(document, 6, "m1")
     assert changes.set_zone(document, 6, "z").nodes[2].zone == "z"
     with pytest.raises(ChangeRefused, match="nodes 2 and 6 are on one machine"):

@@ -49,7 +49,10 @@ def tried(tmp_path, monkeypatch):
 def test_a_change_of_members_raises_the_level_unless_something_forbids_it(tried):
     assert tried(DRAIN).after.level == 14
     assert tried(DRAIN, lacking="node 3 is old").message == "node 3 is old"
-    assert "waits for level 14" in tried(DRAIN, may_raise_level=False).message
+    assert (
+        "wait until the cluster is upgraded to level 14"
+        in tried(DRAIN, may_raise_level=False).message
+    )
     assert "is held" in tried(lambda it: DRAIN(it)._replace(is_held=True)).message
 
 

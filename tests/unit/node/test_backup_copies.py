@@ -96,7 +96,11 @@ def test_what_a_node_does_not_have_is_refused_in_words(asked):
         (LogRead(2, 0, 5, 4), Reason.OUT_OF_RANGE, "the last is before the first"),
         (LogRead(2, 0, 2, 4), Reason.NOT_FOUND, "node 2 has compacted entry 2"),
         (SnapshotRead(2, 0, bytes(16), 0), Reason.NOT_FOUND, "has replaced this snapshot"),
-        (RestorePointDigest(2, 0, 3), Reason.NOT_FOUND, "has given up this digest"),
+        (
+            RestorePointDigest(2, 0, 3),
+            Reason.NOT_FOUND,
+            "has cancelled the computation of this state digest",
+        ),
     ]:
         refusal = calm.ask(request, asked)
         assert refusal.reason is reason

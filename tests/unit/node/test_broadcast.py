@@ -185,4 +185,4 @@ def test_a_question_without_sense_holds_up_no_other(pair, caplog):
     pair.ask((1, "a"))
     pair.settle()
     assert pair.two.served == ["a"]
-    assert "cannot be answered" in caplog.text
+    assert "failed to handle a broadcast" in caplog.text

@@ -82,16 +82,16 @@ def test_elections_are_told_with_their_reason(caplog: pytest.LogCaptureFixture) 
     node.change(leader=2, term=2)
     assert node.said() == ["partitions 0-3: led by node 2 instead of this node"]
     node.change(leader=1, term=3, was_handed_over=True)
-    assert node.said() == ["partitions 0-3: led by this node (node 2 handed over)"]
+    assert node.said() == ["partitions 0-3: led by this node (node 2 transferred leadership)"]
     node.change(leader=3, term=4, elections=1)
     assert node.said() == [
-        "partitions 0-3: led by node 3 instead of this node; this node stood for election, too"
+        "partitions 0-3: led by node 3 instead of this node; this node was also a candidate"
     ]
     # While there is none, the former one is remembered.
     node.change(leader=0, term=5)
     assert node.said() == []
     node.change(leader=1, term=6, was_handed_over=False)
-    assert node.said() == ["partitions 0-3: led by this node (node 3 was silent)"]
+    assert node.said() == ["partitions 0-3: led by this node (node 3 stopped responding)"]
     node.change(leader=3, term=7)
     node.said()
     node.lose(3)
@@ -134,15 +134,15 @@ def test_a_founding_node_names_those_it_waits_for(caplog) -> None:
     node = Observed(caplog, is_new=True)
     node.change(takes_part=False)
     node.findings = [Finding("no_leader", "critical", "no leader", "start", (2, 3))]
-    assert node.said() == ["waiting for node 2 (b:1) and node 3 (c:1) to found the cluster"]
+    assert node.said() == ["waiting for node 2 (b:1) and node 3 (c:1) to bootstrap the cluster"]
     assert node.said() == []
     node.connect(2)
-    assert node.said()[1:] == ["waiting for node 3 (c:1) to found the cluster"]
-    assert node.said(31) == ["waiting for node 3 (c:1) to found the cluster"]
+    assert node.said()[1:] == ["waiting for node 3 (c:1) to bootstrap the cluster"]
+    assert node.said(31) == ["waiting for node 3 (c:1) to bootstrap the cluster"]
     node.connect(3)
     node.findings.clear()
     node.change(takes_part=True)
-    assert node.said()[1:] == ["enough nodes are there: the cluster is bootstrapped"]
+    assert node.said()[1:] == ["enough nodes are connected: the cluster is bootstrapped"]
     assert node.said(31) == []
 
 
@@ -152,7 +152,7 @@ def test_copies_are_told_from_their_beginning_to_their_deletion(caplog) -> None:
     assert node.said() == ["partitions 0-3: the replica on this node is deleted"]
     new = ReplicaSample(0, 2, 1, level=3, learning=True, entries=10, entries_wanted=40)
     node.looks = [new, new._replace(partition=1, snapshot_bytes=5, snapshot_size=9)]
-    assert node.said() == ["partitions 0 and 1: this node gets a copy"]
+    assert node.said() == ["partitions 0 and 1: this node is receiving a replica"]
     assert node.said() == []
     node.change(level=9)
     progress = "being copied, 20 of 80 log entries, 5 of 9 bytes of snapshots"
@@ -161,7 +161,7 @@ def test_copies_are_told_from_their_beginning_to_their_deletion(caplog) -> None:
     node.looks.append(ReplicaSample(2, 2, 1))
     node.change(learning=False, level=14)
     assert node.said() == [
-        "partitions 0, 1 and 2: the copy on this node has caught up",
+        "partitions 0, 1 and 2: the replica on this node has caught up",
         "partitions 0, 1 and 2: led by node 2",
     ]
     assert node.said(10) == []
@@ -188,10 +188,10 @@ def test_changes_of_members_are_told_until_the_plan_is_reached(caplog) -> None:
         ids = tuple(ReplicaId(each, 0) for each in nodes)
         reached = Configuration(ids[:count], ids[count:], document.plan_version, 1, 1)
         topology.learn_configuration(number, reached)
-    assert node.said() == ["the plan is reached: all replicas are in their places"]
+    assert node.said() == ["rebalancing is complete: all replicas are on their planned nodes"]
     assert node.said(31) == []
     for edit, line in (
-        (changes.drain, "node 3 is drained: other nodes take over what it leads"),
+        (changes.drain, "node 3 is drained: other nodes take over leadership of its partitions"),
         (partial(changes.drain, undo=True), "node 3 is no longer drained"),
         (changes.remove, "node 3 is being removed: its replicas move to other nodes"),
         (changes.forget, "node 3 was removed from the cluster"),

@@ -31,7 +31,7 @@ def test_the_usual_settings_fit() -> None:
     [
         ({"node_id": 7}, r"node id 7 is not among the cluster's nodes \[1, 2, 3\]"),
         ({"member_count": 2}, "several members need a machine"),
-        ({"machine": "two words"}, "is no name of a machine"),
+        ({"machine": "two words"}, "is not a valid machine name"),
         ({"machine": "m", "member_count": 33}, "member_count must be 1 to 32, not 33"),
         ({"machine": "m", "member": 1}, "member 1 needs join"),
         ({"partition_count": 0}, "partitions must be 1 to 1024, not 0"),

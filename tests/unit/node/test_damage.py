@@ -84,7 +84,7 @@ def test_a_machine_is_not_emptied_if_a_further_member_has_the_only_copy(tmp_path
     _with_machine(tmp_path, 2, {0: Placement((2,), 1), 1: Placement((5,), 1)})
     text = advice(tmp_path, "1=n1:1").how_to_repair()
     assert commands(text) == []
-    assert "No other node has its data" in text
+    assert "No other node has this node's data" in text
 
 
 def test_a_node_that_has_joined_keeps_its_id(tmp_path: Path) -> None:
@@ -99,7 +99,7 @@ def test_a_node_that_the_others_need_for_a_majority_is_not_emptied(tmp_path: Pat
     _grown(tmp_path, 2)
     for text in (founded, advice(tmp_path, "1=n1:1").how_to_repair()):
         assert commands(text) == []
-        assert "no majority without it" in text
+        assert "no majority without this node" in text
 
 
 def test_single_node_is_told_to_restore_a_backup() -> None:

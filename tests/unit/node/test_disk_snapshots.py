@@ -184,7 +184,7 @@ def test_copy_of_a_store_on_a_full_device_is_an_os_error(state: State) -> None:
     state.write(10)
     descriptor = os.open("/dev/full", os.O_WRONLY)
     try:
-        with pytest.raises(OSError, match="copying the state"):
+        with pytest.raises(OSError, match="cannot copy the state"):
             state.store.copy_to(descriptor)
     finally:
         os.close(descriptor)

@@ -24,5 +24,5 @@ def test_one_advisory_finding_names_the_node_that_is_far_from_all_others():
         Node(at, vitals=NodeHealth(distant=each, round_trip_ms=150)) for at, each in told.items()
     ]
     (finding,) = find(ClusterView(nodes, []))
-    assert finding.sentence.startswith("node 3 is far from nodes 1 and 2")
+    assert finding.sentence.startswith("node 3 has high latency to nodes 1 and 2")
     assert not finding.is_problem

@@ -145,12 +145,12 @@ async def test_a_node_that_is_not_started_says_so(tmp_path: Path) -> None:
 
 async def test_a_node_is_started_once(tmp_path: Path) -> None:
     async with alone(tmp_path) as node:
-        with pytest.raises(RuntimeError, match="started once"):
+        with pytest.raises(RuntimeError, match="started only once"):
             await node.start()
         await node.client().kv.put("a", b"1")
     for _ in range(2):
         await node.stop()
-    with pytest.raises(RuntimeError, match="make a new Node"):
+    with pytest.raises(RuntimeError, match="create a new Node"):
         await node.start()
     with pytest.raises(RuntimeError, match="is stopped"):
         node.client()

@@ -121,7 +121,11 @@ def test_a_disk_that_fails_is_no_fault_of_an_entry(cluster, monkeypatch):
     [
         ("KeyError: 7 (while applying entry 12)", 1, "restart node 1"),
         ("KeyError: 7 (while applying entry 12)", 2, "--stop-before 4:12`"),
-        ("KeyError: 7 (while storing entries 9 to 12)", 3, "NEW`, which finds the entry"),
+        (
+            "KeyError: 7 (while storing entries 9 to 12)",
+            3,
+            "NEW`, which identifies the failing log entry",
+        ),
         ("CorruptState: 7 (while applying entry 12)", 1, "names the file"),
         ("CorruptState: 7 (while applying entry 12)", 3, "--stop-before 4:12`"),
         ("WalDamaged: 7", 3, "names the file"),

@@ -120,13 +120,14 @@ CASES = [
     (
         _moving(Node(4, "no answer")),
         "copy_stalled",
-        "partition 0: the copy to node 4 stands still: it is unreachable; the removal of node 3"
+        "partition 0: the replica transfer to node 4 has stalled: the node is unreachable;"
+        " the removal of node 3"
         " waits for it",
     ),
     (
         _moving(Node(4, vitals=NodeHealth(uncopied=(0,), copy_problem="why")), state_of_3="active"),
         "copy_stalled",
-        "partition 0: the copy to node 4 stands still: why",
+        "partition 0: the replica transfer to node 4 has stalled: why",
     ),
     (
         ClusterView([Node(1, zone="a")], (), plan=Plan(crowded=(ZoneConflict(5, (1, 2), "c"),))),
@@ -148,7 +149,7 @@ CASES = [
             vitals=NodeHealth(restarting=(RepeatedSnapshots(1, 2, 3), RepeatedSnapshots(0, 2, 5)))
         ),
         "copy_restarting",
-        "partitions 0 and 1: the copy from node 3 to node 2 keeps starting over",
+        "partitions 0 and 1: the replica transfer from node 3 to node 2 keeps starting over",
     ),
     (_nodes(away="no answer"), "node_unreachable", "node 3 is unreachable: no answer"),
     (
@@ -171,23 +172,26 @@ CASES = [
     (
         _partition(3, THREE[:2], (3,)),
         "no_leader",
-        "partition 0: no leader: node 3 led it and is unreachable, the others elect a new one",
+        "partition 0: no leader: the previous leader, node 3, is unreachable, and an election"
+        " is in progress",
     ),
     (
         _partition(1, (Replica(1, broken="WalDamaged: x"),)),
         "no_leader",
         "partition 0: no leader: node 1 cannot vote, 1 of 1 replicas are needed",
     ),
-    (_partition(0, ()), "no_leader", "partition 0: no leader: no node that answers has a replica"),
+    (_partition(0, ()), "no_leader", "partition 0: no leader: no reachable node has a replica"),
     (
         ClusterView((), (Partition(0, 1, THREE, cut=(2,)),)),
         "no_spare_voter",
-        "partition 0: no spare replica while node 2 is missing: another failure would stop it",
+        "partition 0: no spare replica while node 2 is missing: another failure would lose"
+        " the quorum",
     ),
     (
         _partition(1, THREE[:2], (3,)),
         "no_spare_voter",
-        "partition 0: no spare replica while node 3 is missing: another failure would stop it",
+        "partition 0: no spare replica while node 3 is missing: another failure would lose"
+        " the quorum",
     ),
     (
         _replica(broken="WalDamaged: x"),
@@ -202,13 +206,13 @@ CASES = [
     (
         _replica(disk_full=True),
         "disk_full",
-        "partitions 0 and 1: node 3 takes no writes: its disk is full",
+        "partitions 0 and 1: node 3 refuses writes: its disk is full",
     ),
-    (_replica(takes_part=False), "not_accepted", "partitions 0 and 1: node 3 does not take part"),
+    (_replica(takes_part=False), "not_accepted", "partitions 0 and 1: node 3 cannot participate"),
     (
         _partition(0, (Replica(1, takes_part=False),), (2, 3)),
         "not_accepted",
-        "partition 0: node 1 does not take part before it has met nodes 2 and 3",
+        "partition 0: node 1 cannot participate until it has connected to nodes 2 and 3",
     ),
     (
         _replica(learning=True),
@@ -239,17 +243,19 @@ CASES = [
     (
         _nodes(vitals=NodeHealth(behind=(1,), slow_syncs_percent=5)),
         "replica_behind",
-        "partition 1: node 3 does not catch up with the leader, 0 entries ahead: its syncs are",
+        "partition 1: node 3 is not catching up with the leader, which is 0 entries ahead:"
+        " its syncs are",
     ),
     (
         _nodes(vitals=NodeHealth(stalled=(StalledSnapshot(1, 2, 1 << 20, 3 << 30),))),
         "copy_stalled",
-        "partition 1: the copy from node 3 to node 2 stands still at 1.0 MiB of 3.0 GiB",
+        "partition 1: the replica transfer from node 3 to node 2 has stalled at 1.0 MiB of 3.0 GiB",
     ),
     (
         _nodes(vitals=NodeHealth(stalled=(StalledSnapshot(1, 2), StalledSnapshot(0, 2)))),
         "copy_stalled",
-        "partitions 0 and 1: the copy to node 2 stands still: node 3 has no snapshot to send",
+        "partitions 0 and 1: the replica transfer to node 2 has stalled: node 3 has no"
+        " snapshot to send",
     ),
     (
         _nodes(vitals=NodeHealth(busy=(BusyPartition(1, 9000, 40, "shop/cart"),))),
@@ -265,7 +271,8 @@ CASES = [
     (
         _nodes(vitals=NodeHealth("/data", "", 5 << 30, 2 << 30, 1 << 20, 0, full_in_s=5 * 3600)),
         "disk_filling",
-        "the disk of node 3 is full in 5 hours at the current rate: 5.0 GiB are free (/data has"
+        "the disk of node 3 will be full in 5 hours at the current rate: 5.0 GiB are free"
+        " (/data has"
         " 2.0 GiB of state, 1.0 MiB of log and 0 bytes of snapshots)",
     ),
     (
@@ -276,12 +283,12 @@ CASES = [
     (
         _nodes(vitals=NodeHealth(compaction_lacks_bytes=5 << 20)),
         "no_room_to_compact",
-        "node 3 cannot give the space",
+        "node 3 cannot reclaim the space",
     ),
     (
         _nodes(vitals=NodeHealth(differing=(1,))),
         "replicas_differ",
-        "partition 1: the last comparison",
+        "partition 1: the last replica comparison",
     ),
     (_nodes(vitals=NodeHealth(set_aside_bytes=2048)), "state_set_aside", "node 3 keeps 2.0 KiB"),
     (
@@ -298,7 +305,7 @@ CASES = [
     ),
     (_nodes(vitals=NodeHealth(space="full")), "disk_full", "the disk of node 3 is at its reserve"),
     (_nodes(vitals=NodeHealth(frozen=(1, 2))), "cluster_frozen", "partitions 1 and 2: frozen"),
-    (_nodes(vitals=NodeHealth(full_maps=(1,))), "map_full", "node 3 takes no writes for"),
+    (_nodes(vitals=NodeHealth(full_maps=(1,))), "map_full", "node 3 refuses writes for"),
     (_nodes(vitals=NodeHealth(duplicates=(2,))), "node_duplicated", "node 2 runs twice"),
     (_nodes(vitals=NodeHealth(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),
     (
@@ -309,7 +316,7 @@ CASES = [
     (
         _nodes(vitals=NodeHealth(open_address="0.0.0.0:9000")),
         "open_to_network",
-        "node 3 listens on 0.0.0.0:9000 and needs no key",
+        "node 3 listens on 0.0.0.0:9000 and needs no API key",
     ),
     (
         _nodes(vitals=NodeHealth(open_address="[::]:9000", open_network="::/0")),
@@ -325,7 +332,7 @@ CASES = [
     (
         _nodes(vitals=NodeHealth(keys_in_clear=True)),
         "keys_in_clear",
-        "node 3 requires keys and has no",
+        "node 3 requires API keys but has no",
     ),
     (
         _nodes(vitals=NodeHealth(certificate_ends_ms=86_400_000, certificate_left_s=14 * 86_400)),
@@ -340,7 +347,7 @@ CASES = [
     (
         _nodes(vitals=NodeHealth(certificate_problem="a.key is junk")),
         "certificate_unusable",
-        "node 3 keeps the former files of [tls]: a.key is junk",
+        "node 3 cannot reload its TLS files, and still uses the previous ones: a.key is junk",
     ),
     (
         _nodes(vitals=NodeHealth(distant=(1, 2), round_trip_ms=152)),
@@ -360,7 +367,8 @@ CASES = [
     (
         _affected([AffectedObject("partition_held_up", "redis0", "EXEC", "", 7, "10.0.0.1:5", 1)]),
         "partition_held_up",
-        "partition 1: EXEC of Redis client 10.0.0.1:5 in namespace redis0 has held it up",
+        "partition 1: EXEC of Redis client 10.0.0.1:5 in namespace redis0 has blocked the"
+        " partition",
     ),
     (
         _affected([AffectedObject("queue_dead_letters", "shop", "mail", amount=2)]),

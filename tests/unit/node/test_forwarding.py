@@ -99,13 +99,13 @@ OPERATIONS: list[tuple[Body, object]] = [
 ]
 REFUSED: list[tuple[Body, Reason, str]] = [
     (KvGet(NS, b"missing"), Reason.NOT_FOUND, "no such key"),
-    (KvPut(NS, b"k", b"v", cas=9), Reason.CAS_MISMATCH, "the version is 1"),
+    (KvPut(NS, b"k", b"v", cas=9), Reason.CAS_MISMATCH, "version mismatch: the version is 1"),
     (KvPut(NS, b"k", b"v", if_absent=True), Reason.CONDITION_FAILED, "the key exists"),
     (KvPut(NS, b"z", b"v", if_present=True), Reason.CONDITION_FAILED, "the key does not exist"),
     (
         KvIncr(NS, b"k"),
         Reason.WRONG_TYPE,
-        "the value is no counter: count under another key, or delete this one first",
+        "the value is not a counter: use another key, or delete this one first",
     ),
 ]
 

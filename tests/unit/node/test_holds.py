@@ -45,7 +45,7 @@ def test_nothing_is_appended_once_the_hold_is_over(calm):
     call(calm, HOLD)
     calm.run(HOLD_S + 0.01)
     last = calm.nodes[1].log.last_index
-    assert b"has run out" in call(calm, APPEND)[0][1]
+    assert b"was not complete within" in call(calm, APPEND)[0][1]
     assert calm.nodes[1].log.last_index == last
 
 
@@ -105,7 +105,7 @@ def test_nobody_holds_while_a_partition_has_no_leader_in_reach(calm):
     while not answers:
         assert not calm.leaders[0].is_held
         calm.step()
-    assert answers[0].message == "partition 1 has no leader that this node reaches"
+    assert answers[0].message == "partition 1 has no leader that this node can reach"
 
 
 def test_a_leader_of_an_earlier_release_is_named(calm):

@@ -178,7 +178,7 @@ def test_a_scan_gets_through_large_values_that_exceed_its_budget_together():
         entries, cursor = cluster.run(KvScan(b"spread", b"", cursor=cursor))
         found += [key for key, _ in entries]
     assert found == sorted([*keys, b"3a"])
-    assert "ask for fewer keys" in cluster.run(KvMget(b"spread", tuple(keys))).message
+    assert "request fewer keys" in cluster.run(KvMget(b"spread", tuple(keys))).message
 
 
 def test_a_client_of_version_2_gets_an_error_for_a_value_that_would_end_its_connection(cluster):

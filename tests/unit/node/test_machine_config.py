@@ -54,11 +54,11 @@ def test_advertised_ports_follow_each_other_too():
         ({"ironflow_port": 9004}, "member 3 needs port 9004 for clients, but --ironflow-port"),
         ({"dialect_listen": "flo-js b:9001"}, "member 0 needs port 9001 for clients, but --dial"),
         ({"members": "1=b:9501,2=b:9500"}, "member 1 needs port 9501 for other nodes, but node 1"),
-        ({"listen": "b:65533"}, "followed by 4 ports of members: give a port from 1 to 65531"),
-        ({"listen": "b:0"}, "give a port from 1 to"),
-        ({"advertise": "far:65535"}, "far:65535 is followed by 4 ports"),
-        ({"members": "", "node_id": 1}, "give --peer-listen this machine's address"),
-        ({"secret": None}, "give --secret-file"),
+        ({"listen": "b:65533"}, "the 4 ports after b:65533: choose a port from 1 to 65531"),
+        ({"listen": "b:0"}, "choose a port from 1 to"),
+        ({"advertise": "far:65535"}, "the 4 ports after far:65535"),
+        ({"members": "", "node_id": 1}, "set --peer-listen to this machine's address"),
+        ({"secret": None}, "pass --secret-file"),
     ],
 )
 def test_settings_that_leave_no_room_for_members_are_refused(settings, complaint):

@@ -152,7 +152,7 @@ def test_full_disk_is_noticed_when_the_state_is_stored(
     for _ in range(100):
         alone.cluster.tick()
     assert not alone.partition.disk_full
-    assert caplog.text.count("applies again") == 1
+    assert caplog.text.count("resumed applying") == 1
     assert alone.partition.replica.stored_index == applied
     assert alone.put(9).outcomes == [0]
 
@@ -247,7 +247,7 @@ def test_partition_that_has_stopped_is_named_when_it_holds_the_log(
     over(keeper, 3)
     keeper.tick()
     assert put_in(keeper).outcomes == [Reason.SHARD_BUSY]
-    assert "Stopped partitions still need them: [1]. Repair this node" in caplog.text
+    assert "Stopped partitions still need the segments: [1]. Repair this node" in caplog.text
 
 
 def test_entries_of_raft_and_reads_go_on_beside_a_log_that_is_too_long() -> None:

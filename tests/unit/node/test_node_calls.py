@@ -101,7 +101,7 @@ async def test_a_machine_answers_for_all_members():
         calls += len(one.sent)
         one.deliver_to(two)
         two.deliver_to(one)
-    issues = ["node 2: behind", "node 3: it does not answer"]
+    issues = ["node 2: behind", "node 3: the member does not respond"]
     assert (asked.result(), calls) == ([issues, issues, [1, 2]], 2)
 
 

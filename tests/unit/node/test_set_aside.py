@@ -81,7 +81,7 @@ def test_a_log_whose_volume_is_not_mounted_is_not_given_up(tmp_path):
     _use(_config(tmp_path))
     shutil.rmtree(tmp_path / "wal")
     (tmp_path / "wal").symlink_to(tmp_path / "volume" / "wal")
-    with pytest.raises(StartError, match="links to a missing folder"):
+    with pytest.raises(StartError, match="links to a missing directory"):
         open_data(_config(tmp_path))
     assert not list(tmp_path.glob("damaged-*"))
 

@@ -360,7 +360,7 @@ def test_damaged_state_is_rebuilt_from_the_log_that_has_everything(
     cut(only(path, "*.snapshot"))
     index, digest = recovered(path, BOOT)
     assert (index, digest) == (NEW, digests(tmp_path, NEW)[NEW])
-    assert "damaged snapshot; the log has everything" in caplog.text
+    assert "damaged snapshot; rebuilding the state from the complete log" in caplog.text
 
 
 @pytest.mark.parametrize("boot_id", [BOOT, NEXT_BOOT])

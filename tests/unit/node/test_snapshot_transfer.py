@@ -415,7 +415,7 @@ def test_replies_that_are_not_about_this_transfer_are_ignored(ends: Ends) -> Non
         ends.sender.step(sender, [messages.SNAPSHOT_REPLY, 0, 1, index, 0])
     assert before == 3
     assert ends.lead() == []
-    with pytest.raises(MalformedMessageError, match="wants byte 2051 of a snapshot of 2050"):
+    with pytest.raises(MalformedMessageError, match="requested byte 2051 of a snapshot of 2050"):
         ends.sender.step(3, [messages.SNAPSHOT_REPLY, 0, 1, BASE, len(CONTENT) + 1])
 
 

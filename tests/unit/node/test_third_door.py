@@ -102,7 +102,7 @@ async def test_bytes_that_are_no_request_are_answered_in_their_turn():
 async def test_rules_and_limits_of_the_node_hold_for_another_protocol():
     assert await talk(b"set \x00 1\n") == ["refused: key contains a NUL byte"]
     assert await talk(b"x" * (LINE_BYTES_MAX + 1)) == ["too long"]
-    assert await talk(b"set _sys:a 1\n") == ["refused: keys that begin with this are reserved"]
+    assert await talk(b"set _sys:a 1\n") == ["refused: keys that begin with '_sys:' are reserved"]
     assert await talk(b"get a\nget a\n", limits=Limits(calls_max=1)) == [
         "refused: no such key",
         "refused: this node has too many unanswered requests",

@@ -162,7 +162,7 @@ class TestOthersCommitMeanwhile:
         with monkeypatch.context() as patch:
             patch.setitem(WRITES, PUT, WRITES[PUT]._replace(run=fail))
             assert refused(cluster.run(KvGet(NS, A, txn=txn))) is Reason.INTERNAL
-        assert "a call of a transaction failed" in caplog.text
+        assert "an operation in a transaction failed" in caplog.text
         assert home(cluster).broken is None
         assert committed(cluster, txn).operations == 1
 
@@ -413,7 +413,7 @@ class TestWords:
             (KvPut(NS, A, b"", 2**63), "time to live is too long"),
             (KvExpire(NS, B, 2**63), "time to live is too long"),
             (KvDelete(NS, A, cas=3), "there is no such key"),
-            (KvPut(NS, B, b"", cas=9), "the version is 1"),
+            (KvPut(NS, B, b"", cas=9), "version mismatch: the version is 1"),
             (KvScan(NS, b"none"), None),
         ],
         ids=["put", "expire", "delete", "cas", "fine"],
@@ -435,7 +435,7 @@ class TestWords:
         answer = cluster.run(KvPut(NS, A, b"2", cas=1, txn=txn))
         assert refused(answer) is Reason.CAS_MISMATCH
         assert isinstance(answer, Refusal)
-        assert "no version before the commit" in answer.message
+        assert "version only at the commit" in answer.message
         answer = cluster.run(KvPut(NS, A, b"2", if_absent=True, txn=txn))
         assert isinstance(answer, Refusal)
         assert answer.message == "the key exists"

@@ -78,9 +78,9 @@ async def test_an_emptied_node_is_refused_told_and_has_no_vote(
             assert isinstance(refused, PeerRefusal)
             assert refused.code == RefusalCode.INCARNATION
             assert refused.message.startswith("node 2 came back with an empty or different data")
-            assert "an empty one: it then gets new copies" in refused.message
-            assert refused.message.endswith("gets new copies from the others")
-            for side in ("it refuses this node", "refused by this node"):
+            assert "an empty one: it then copies its replicas" in refused.message
+            assert refused.message.endswith("copies its replicas from the other nodes")
+            for side in ("the peer refuses this node", "refused by this node"):
                 await logged(caplog, f"{side}: node 2 came back with an empty or different")
             # Nor does a peer that never met the former node 2 give it a vote.
             async with running(tmp_path, 3, {2: two}):
@@ -128,7 +128,8 @@ TWO = Identity("", "ab" * 16, 2, NEWEST, "h:1")
         (
             TWO._replace(level=3),
             RefusalCode.PROTOCOL_VERSION,
-            "runs Flo 0.1.0, which works with no other release: stop all nodes, then start them",
+            "runs Flo 0.1.0, which does not support rolling upgrades: stop all nodes, then"
+            " start them",
         ),
         (TWO._replace(node_id=1), RefusalCode.WRONG_NODE, "two nodes run as node 1"),
         (TWO._replace(node_id=4), RefusalCode.UNKNOWN_NODE, "node 4 is not a bootstrap node"),
@@ -166,6 +167,6 @@ def test_a_peer_that_cannot_be_remembered_is_refused(tmp_path: Path) -> None:
     refused = admit(one, own_identity(two, "h:1"))
     assert refused is not None
     assert refused.code == RefusalCode.NOT_READY
-    assert "cannot remember peers: cannot write" in refused.message
+    assert "cannot save its peers' identities: cannot write" in refused.message
     one.close()
     two.close()

@@ -87,10 +87,10 @@ def test_every_flipped_bit_of_a_payload_is_noticed() -> None:
         (b"\xdd\x00\x02\x00\x01", "exceeds max_array_len"),
         (b"\x80", "not a list of messages"),
         (b"\x05", "not a list of messages"),
-        (b"\x91\x05", "begins with its kind"),
-        (b"\x91\x90", "begins with its kind"),
-        (b"\x91\x91\xc3", "begins with its kind"),
-        (b"\x91\x91\xa1x", "begins with its kind"),
+        (b"\x91\x05", "begins with the message kind"),
+        (b"\x91\x90", "begins with the message kind"),
+        (b"\x91\x91\xc3", "begins with the message kind"),
+        (b"\x91\x91\xa1x", "begins with the message kind"),
     ],
 )
 def test_a_bad_payload_is_refused(payload: bytes, complaint: str) -> None:

@@ -129,7 +129,7 @@ def test_a_replayed_acceptor_is_not_believed() -> None:
 
 def test_a_reflected_hello_is_refused() -> None:
     one = dialer()
-    assert "our own kind of greeting" in fails(one, one.start())
+    assert "the same role" in fails(one, one.start())
 
 
 def test_a_reflected_proof_is_not_believed() -> None:
@@ -170,10 +170,10 @@ def test_a_changed_hello_is_noticed_in_the_proof() -> None:
 
 
 def test_a_stranger_is_told_apart_from_another_version() -> None:
-    assert "does not speak the peer protocol" in fails(acceptor(), b"GET / HTTP/1.1\r\n" * 3)
+    assert "does not use the peer protocol" in fails(acceptor(), b"GET / HTTP/1.1\r\n" * 3)
     hello = bytearray(dialer().start())
     hello[8] = 2
-    assert "version 2 of the handshake, this node 1" in fails(acceptor(), bytes(hello))
+    assert "version 2 of the handshake, but this node uses 1" in fails(acceptor(), bytes(hello))
 
 
 def test_the_identity_is_judged_only_after_the_proof() -> None:

@@ -128,7 +128,7 @@ def test_a_peer_that_does_not_read_is_cut_off() -> None:
     assert not link.enqueue(b"x")
     assert transport.aborted
     assert link.closing
-    assert link.reason == "more than 400 bytes wait for it"
+    assert link.reason == "more than 400 bytes are queued for the peer"
     link.flush()
     assert transport.written == []
 
@@ -188,7 +188,7 @@ def test_a_silent_link_is_closed() -> None:
     assert not transport.aborted
     link.tick()
     assert transport.aborted
-    assert "nothing was heard" in link.reason
+    assert "timed out waiting for data" in link.reason
     transport.take()
     link.tick()
     assert transport.written == []
@@ -251,7 +251,7 @@ def test_garbage_instead_of_a_handshake_closes(count: int) -> None:
 def test_a_lost_connection_without_an_error_is_one_the_peer_closed() -> None:
     link, _ = established(Owner())
     link.connection_lost(None)
-    assert link.reason == "it closed the connection"
+    assert link.reason == "the peer closed the connection"
 
 
 def test_what_was_queued_in_the_turn_of_the_loss_is_not_written() -> None:

@@ -128,7 +128,7 @@ async def test_a_turn_above_the_frame_limit_arrives_whole_and_in_order() -> None
 async def test_a_message_above_the_limit_is_the_callers_mistake() -> None:
     one, two = Recorder(), Recorder()
     async with pair(one, two) as (lower, higher):
-        with pytest.raises(MessageTooLargeError, match="for node 1: the frame limit leaves"):
+        with pytest.raises(MessageTooLargeError, match="for node 1 exceeds the limit"):
             higher.send(1, [1, bytes(16 << 20)])
         assert higher.send(1, [2])
         higher.flush()
@@ -255,7 +255,7 @@ async def test_every_loss_is_logged_even_for_the_same_reason(
                 await one.saw("connected", times=count)
                 peer.writer.close()
                 await one.saw("disconnected", times=count)
-    assert caplog.messages == ["node 2: connection lost: it closed the connection"] * 2
+    assert caplog.messages == ["node 2: connection lost: the peer closed the connection"] * 2
 
 
 async def test_a_newer_connection_replaces_the_older() -> None:
@@ -289,7 +289,7 @@ async def test_a_silent_peer_is_given_up(caplog: pytest.LogCaptureFixture) -> No
         assert not lower.connected(2)
         await one.saw("disconnected", 2)
         await peer.hung_up()
-        assert "node 2: connection lost: nothing was heard" in caplog.text
+        assert "node 2: connection lost: timed out waiting for data" in caplog.text
 
 
 async def test_an_idle_link_is_pinged() -> None:
@@ -342,9 +342,9 @@ async def test_another_secret_is_refused_and_said_once(caplog: pytest.LogCapture
         async with running(higher):
             await until(lambda: len(pauses) == 5)
     for line in (
-        "connection from 127.0.0.1: it does not know the cluster secret of this node, or somebody"
-        " has replayed, relayed or changed its handshake",
-        "node 1: it closed the connection (does it have the same cluster secret?)",
+        "connection from 127.0.0.1: the peer does not know the cluster secret of this node, or"
+        " its handshake was replayed, relayed or modified",
+        "node 1: the peer closed the connection (does it have the same cluster secret?)",
     ):
         assert caplog.messages.count(line) == 1
     assert one.calls == two.calls == []
@@ -356,7 +356,7 @@ async def test_the_acceptor_refuses_and_both_know_why(caplog: pytest.LogCaptureF
     async with running(lower), running(network(2, two, {1: lower.listen_address})):
         await two.saw("refused", 1, REFUSAL)
         await until(lambda: "node 2: refused by this node: not one of us" in caplog.messages)
-        assert caplog.messages.count("node 1: it refuses this node: not one of us") == 1
+        assert caplog.messages.count("node 1: the peer refuses this node: not one of us") == 1
     assert one.calls == []
     assert two.calls == [("refused", 1, REFUSAL)]
 
@@ -367,7 +367,7 @@ async def test_the_dialer_refuses_and_both_know_why(caplog: pytest.LogCaptureFix
     async with running(lower), running(network(2, two, {1: lower.listen_address})):
         await one.saw("refused", 2, REFUSAL)
         await until(lambda: "node 1: refused by this node: not one of us" in caplog.messages)
-        assert caplog.messages.count("node 2: it refuses this node: not one of us") == 1
+        assert caplog.messages.count("node 2: the peer refuses this node: not one of us") == 1
     assert one.calls == [("refused", 2, REFUSAL)]
     assert two.calls == []
 
@@ -458,8 +458,10 @@ async def test_garbage_is_hung_up_on_and_harms_nobody(caplog: pytest.LogCaptureF
                 await stranger.hung_up()
         async with authenticated(lower.listen_address):
             await one.saw("connected")
-    assert caplog.messages[:1] == ["connection from 127.0.0.1: it does not speak the peer protocol"]
-    assert caplog.text.count("does not speak") == 1
+    assert caplog.messages[:1] == [
+        "connection from 127.0.0.1: the remote end does not use the peer protocol"
+    ]
+    assert caplog.text.count("does not use") == 1
 
 
 async def test_a_handshake_has_a_deadline(caplog: pytest.LogCaptureFixture) -> None:
@@ -526,7 +528,7 @@ def test_without_a_secret_nobody_else_is_let_in(caplog: pytest.LogCaptureFixture
         assert transport.aborted is not let_in
         assert bool(transport.written) is let_in
     assert (
-        "connection from 10.0.0.7: it is not on the loopback interface, and without a"
+        "connection from 10.0.0.7: the peer is not on the loopback interface, and"
         in (caplog.messages[0])
     )
 

@@ -242,7 +242,7 @@ def test_compaction_between_two_messages_moves_the_cores_first_entry() -> None:
 @pytest.mark.parametrize(
     ("applied", "complaint"),
     [
-        (9, "goes on after 10: the snapshot between them is missing.*an empty data directory"),
+        (9, "starts after 10: the snapshot between them is missing.*an empty data directory"),
         (14, "ends at 13"),
     ],
 )

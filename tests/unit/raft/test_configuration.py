@@ -47,7 +47,7 @@ def test_configurations_come_back_and_damaged_ones_raise_only_value_errors() -> 
         data = encode_configuration(configuration)
         assert decode_configuration(data) == configuration
         at = rng.randrange(len(data))
-        with pytest.raises(ValueError, match="a configuration"):
+        with pytest.raises(ValueError, match="a Raft configuration"):
             decode_configuration(data[:at])
         damaged = data[:at] + rng.randbytes(1) + data[at + 1 :]
         with suppress(ValueError):

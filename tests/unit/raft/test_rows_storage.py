@@ -80,7 +80,7 @@ def test_row_07_membership_entries_are_refused() -> None:
     end, term = leader.log.last_index, leader.group.term
     change = bytes([MEMBERSHIP]) + pickled(["add", 4, Node(4)])
     entry: Message = [messages.APPEND, 0, term, 1, end, end, term, [term, change]]
-    with pytest.raises(MalformedMessageError, match="of no known kind"):
+    with pytest.raises(MalformedMessageError, match="has an unknown kind"):
         cluster[2].group.step(1, entry)
     assert cluster[2].log.last_index == end
 
@@ -141,7 +141,7 @@ def test_row_10_start_keeps_every_synced_entry() -> None:
     leader.start(applied_index=end - 10)  # the state holds what a snapshot would
     assert leader.log.last_index == end
     assert leader.payloads()[-1] == b"29"
-    with pytest.raises(InvariantBrokenError, match="dump files are not used"):
+    with pytest.raises(InvariantBrokenError, match="dump files must not be used"):
         call(lone_core(), "_SyncObj__loadDumpFile", False)
 
 
@@ -425,7 +425,7 @@ def test_row_24_core_applies_nothing_and_sees_no_payload() -> None:
     journal = CoreJournal(cluster[1].log, 0, founding_members())
     assert {data for data, _, _ in journal.light_entries(1, 100)} == {b""}
     assert journal[-1][0] == b""
-    with pytest.raises(InvariantBrokenError, match="applies nothing"):
+    with pytest.raises(InvariantBrokenError, match="must not apply"):
         call(lone_core(), "_SyncObj__doApplyCommand", b"\x00anything")
 
 

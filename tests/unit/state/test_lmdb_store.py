@@ -301,7 +301,7 @@ class TestFailingDisk:
         with (path / "data.mdb").open("r+b") as file:
             file.truncate(2 * 4096)
         for _ in range(2):
-            with pytest.raises(CorruptState, match="the disk has lost some"):
+            with pytest.raises(CorruptState, match="it was truncated"):
                 LmdbStore(path, boot_id=BOOT)
 
     def test_a_file_is_as_long_as_its_pages_though_the_last_ones_are_free(self, path: Path) -> None:

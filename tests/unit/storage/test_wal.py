@@ -145,7 +145,7 @@ def test_only_one_ticket_can_be_in_progress() -> None:
         wal.complete(ticket)
     wal.write_and_sync(ticket)
     wal.complete(ticket)
-    with pytest.raises(AssertionError, match="not the one under way"):
+    with pytest.raises(AssertionError, match="not the one in progress"):
         wal.complete(ticket)
 
 

@@ -131,8 +131,8 @@ def test_the_next_head_tells_the_term_of_a_missing_entry() -> None:
     second = [_head((2, 1), (6, 4)) + _entry(7, 3)]
     assert "entry 7 of term 3" in _refused(first, second).reason
     second = [_head((2, 1), (6, 4)), _compact(6, 3)]
-    assert "no entry 6 of term 3 to forget" in _refused(first, second).reason
-    assert "the records before it give" in _refused(first, [_head((2, 1), (6, 0))]).reason
+    assert "no entry 6 of term 3 to compact" in _refused(first, second).reason
+    assert "the records before it imply" in _refused(first, [_head((2, 1), (6, 0))]).reason
     twice = [_head((2, 1), (6, 4)), _truncate(5)]
     assert _terms(first, twice, [_head((2, 1), (4, 2)), _compact(4, 2)]) == ((4, 2), [])
 
@@ -140,7 +140,7 @@ def test_the_next_head_tells_the_term_of_a_missing_entry() -> None:
 def test_a_compaction_tells_the_term_of_a_missing_entry() -> None:
     first = [MISSING, _truncate(7), _compact(6, 4)]
     assert _terms(first, [_head((6, 4), (6, 4))]) == ((6, 4), [])
-    assert "the records before it give" in _refused(first, [_head((6, 4), (6, 5))]).reason
+    assert "the records before it imply" in _refused(first, [_head((6, 4), (6, 5))]).reason
 
 
 @pytest.mark.parametrize(
@@ -174,18 +174,18 @@ def test_a_compaction_that_does_not_fit_is_refused(bad: bytes) -> None:
     damage = _refused([MISSING, _entry(11, 6), _entry(12, 6) + bad])
     start = SEGMENT_HEADER.size + 2 * BATCH_HEADER.size + HEAD.size + ENTRY.size + 1
     assert (damage.file, damage.offset) == (segment_name(7), start)
-    assert "to forget" in damage.reason
+    assert "to compact up to" in damage.reason
 
 
 def test_a_reset_to_before_the_base_is_refused() -> None:
-    assert "behind its base 2" in _refused([MISSING, _reset(1, 1)]).reason
+    assert "before its compaction point 2" in _refused([MISSING, _reset(1, 1)]).reason
 
 
 @pytest.mark.parametrize(("base", "last"), [((3, 1), (10, 5)), ((2, 2), (10, 5))])
 def test_a_head_with_another_base_is_refused(base: tuple[int, int], last: tuple[int, int]) -> None:
     damage = _refused([MISSING], [_head(base, last)])
     assert (damage.file, damage.offset) == (segment_name(8), SEGMENT_HEADER.size)
-    assert "the records before it give" in damage.reason
+    assert "the records before it imply" in damage.reason
 
 
 def test_a_commit_index_is_never_behind_the_base() -> None:

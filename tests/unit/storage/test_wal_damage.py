@@ -381,7 +381,7 @@ def test_heads_that_contradict_the_records_before_them_are_refused() -> None:
     previous = BatchHeader(*BATCH_HEADER.unpack_from(files[ONE], last.start)[1:])
     for records, reason in (
         (bytes(payload), "begins with GroupHead"),
-        (without_head, "begins with 0 hard states of 1 groups"),
+        (without_head, "begins with 0 Raft hard states, but the log has 1 groups"),
     ):
         forged = _batch(
             records,
