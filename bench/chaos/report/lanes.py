@@ -48,7 +48,7 @@ def draw_lanes(canvas: Canvas, rounds: Sequence[Round], *, are_named: bool) -> N
     states = set(map(state_of, rounds))
     legend = [(style, text) for style, text in STATES.items() if style in states]
     if cell_s:
-        legend.append(("", f"a mark holds the faults of {formatting.duration(cell_s)}"))
+        legend.append(("", f"each mark covers {formatting.duration(cell_s)}"))
     canvas.heading("Faults", legend)
     canvas.y -= 4
     top = canvas.y

@@ -42,7 +42,7 @@ WRONG_KEYS = {
     ),
     "invented": ([A, read(2, 3, set="ax")], "'x' in the set, but no client added"),
     "in another key": ([A, read(2, 3, hash="a")], "'a' in the hash, but no client added"),
-    "before it was sent": ([B, read(0, 1, set="b")], "found it in the set"),
+    "before it was sent": ([B, read(0, 1, set="b")], "saw its write in the set"),
     "twice": ([add("a", "list", 0, 1), read(2, 3, list="aa")], "has a twice"),
     "second run": ([add("a", "set", 0, 1, 0)], "applied more than once"),
     "not run": ([replace(A, outcome=FAILED), read(2, 3, set="a")], "'not run'"),
@@ -118,7 +118,7 @@ WRONG_POPS = {
     "before it was pushed": ([pop("a", 0, 1), pop("b", 1, 1.5)], "", "nobody had pushed"),
     "overtaken": ([pop("b", 4, 5), pop("a", 6, 7)], "", "was skipped by"),
     "left behind": ([pop("b", 4, 5)], "a", "was skipped by"),
-    "left out of order": ([], "ba", "stands behind b"),
+    "left out of order": ([], "ba", "is behind b"),
     "not found": ([pop(None, 4, 5)], "ab", "not found"),
 }
 
