@@ -76,14 +76,14 @@ class RestoringVerifier(Verifier):
         except OSError as error:
             check_snapshots(cuts[0], advance, self._checked)
             self._warn(
-                f"the test restore was skipped ({error.strerror}), so only the backup's files and "
+                f"skipped the trial restore ({error.strerror}), so only the backup's files and "
                 "rows are verified: set TMPDIR to a directory with space for the largest "
                 "partition"
             )
         except BackupError as error:
             if not isinstance(error.__cause__, UnknownCommand):
                 raise
-            self._warn("the test restore was skipped: use the release that the nodes run")
+            self._warn("skipped the trial restore: use the release that the nodes run")
         return sorted({each.partition for each in found})
 
     def _restore(

@@ -224,7 +224,7 @@ def test_a_path_that_is_no_directory_is_explained(tmp_path: Path, below: str) ->
 
 def test_a_directory_with_something_else_in_it_is_refused(tmp_path: Path) -> None:
     (tmp_path / "wal").mkdir()
-    with pytest.raises(DataDirectoryError, match=r"has no founding\.json but holds wal"):
+    with pytest.raises(DataDirectoryError, match=r"has no founding\.json but contains wal"):
         opened(tmp_path)
 
 

@@ -80,7 +80,10 @@ def test_an_offset_behind_the_end_is_refused(node):
     for offset in (newest.size + 1, 2**63 - 1):
         refusal = node.ask(read._replace(offset=offset))
         assert refusal.reason is Reason.OUT_OF_RANGE
-        assert refusal.message == f"offset {offset}: the snapshot has {newest.size} bytes"
+        assert (
+            refusal.message
+            == f"offset {offset} is out of range: the snapshot has {newest.size} bytes"
+        )
 
 
 @pytest.mark.parametrize("asked", [1, 2])

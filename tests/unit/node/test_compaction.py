@@ -116,7 +116,7 @@ def test_job_without_space_is_tried_again_after_a_while(
     keeper.snapshots(0).failures = 1
     keeper.tick(10)
     assert keeper.base(0) == 0
-    assert caplog.text.count("No space left on device; tried again in 5 s") == 1
+    assert caplog.text.count("No space left on device; retrying in 5 s") == 1
     keeper.cluster.clock.advance(RETRY_S)
     keeper.tick()
     assert keeper.base(0) > 0

@@ -56,8 +56,14 @@ def test_a_node_that_cannot_work_says_why(change: dict[str, object], message: st
             {"partition_bytes_max": 1000},
             r"batch_bytes_max \(1048576\) must not exceed partition_bytes_max \(1000\)",
         ),
-        ({"value_bytes_max": 4 << 20}, r"value_bytes_max \(4194304\) must not exceed .* the log"),
-        ({"batch_bytes_max": 4 << 20}, r"batch_bytes_max \(4194304\) must not exceed .* the log"),
+        (
+            {"value_bytes_max": 4 << 20},
+            r"value_bytes_max \(4194304\) must not exceed .* a log entry",
+        ),
+        (
+            {"batch_bytes_max": 4 << 20},
+            r"batch_bytes_max \(4194304\) must not exceed .* a log entry",
+        ),
         ({"answer_bytes_max": 48 << 20}, r"answer_bytes_max .* must not exceed .* between nodes"),
         ({"scan_page_bytes_max": 16 << 20}, r"scan_page_bytes_max .* must not exceed 8388608"),
     ],

@@ -233,7 +233,8 @@ CASES = [
     (
         _replica(time_ahead_ms=3_540_000, time_ahead_by=2),
         "time_ahead",
-        "partitions 0 and 1: time is 59 minutes ahead, since the clock of node 2 was wrong;",
+        "partitions 0 and 1: partition time is 59 minutes ahead, because the clock of node 2"
+        " was wrong;",
     ),
     (
         _nodes(version="0.3.0")._replace(releases_differ_s=90_000),
@@ -272,8 +273,7 @@ CASES = [
         _nodes(vitals=NodeHealth("/data", "", 5 << 30, 2 << 30, 1 << 20, 0, full_in_s=5 * 3600)),
         "disk_filling",
         "the disk of node 3 will be full in 5 hours at the current rate: 5.0 GiB are free"
-        " (/data has"
-        " 2.0 GiB of state, 1.0 MiB of log and 0 bytes of snapshots)",
+        " (/data has 2.0 GiB of state, 1.0 MiB of log and 0 bytes of snapshots)",
     ),
     (
         _nodes(vitals=NodeHealth("/data", "sda1", slow_syncs_percent=7)),
@@ -342,7 +342,7 @@ CASES = [
     (
         _nodes(vitals=NodeHealth(certificate_ends_ms=1 << 62)),
         "certificate_ended",
-        "the certificate of node 3 expired on an unknown day",
+        "the certificate of node 3 expired on an unknown date",
     ),
     (
         _nodes(vitals=NodeHealth(certificate_problem="a.key is junk")),
@@ -352,7 +352,7 @@ CASES = [
     (
         _nodes(vitals=NodeHealth(distant=(1, 2), round_trip_ms=152)),
         "distant_node",
-        "node 3 is far from nodes 1 and 2: a round trip takes up to 150 ms",
+        "node 3 has high latency to nodes 1 and 2: a round trip takes up to 150 ms",
     ),
     (
         _affected(*[[AffectedObject("function_failing", "shop", "charge", amount=100)]] * 3),

@@ -241,7 +241,7 @@ def test_a_reset_keeps_what_is_committed_and_durable() -> None:
     group.note_commit(6)
     sync(wal)
     for index in (2, 5):
-        with pytest.raises(AssertionError, match="must keep 6"):
+        with pytest.raises(AssertionError, match="must keep entry 6"):
             group.reset(index, 1)
     append(group, 2, term=3)
     group.note_commit(12)
