@@ -241,9 +241,7 @@ class Router:
             args = (*args, min(self._answer_bytes_max, ask.asker.answer_bytes_max))
         elif operation.grows:
             args = (*args, self._value_bytes_max(ask.asker))
-        assert not wait_ms or topics_of(operation.code, args), (
-            f"operation {operation.code:#x} cannot block: it defines nothing to wait for"
-        )
+        assert not wait_ms or topics_of(operation.code, args), "this operation cannot block"
         if operation.slot is None:
             partition = self._homes.partition_of(body.namespace, name_of(body))
         else:
