@@ -228,9 +228,8 @@ class Router:
             return None
         txn = txn_of(body) if txn_of is not None else None
         if txn is not None:
-            self._transactions.operate(
-                ask, operation, txn, ResponseCounter(done, tally, monotonic())
-            )
+            counted = ResponseCounter(done, tally, monotonic())
+            self._transactions.operate(ask, operation, txn, counted)
             return None
         wait_ms: int = wait_of(body) if wait_of is not None else 0
         if wait_ms and operation.waiting is not None:
