@@ -270,7 +270,7 @@ def test_bad_input_is_named(client, http):
         ("description", http.post(BUCKETS, json={"name": "c", "description": "x" * 5000})),
         ("printable", http.put(key + "%00")),
         ("expected a revision", http.put(key, headers={"If-Match": "latest"})),
-        ("only *", http.put(key, headers={"If-None-Match": "7"})),
+        ("must be *", http.put(key, headers={"If-None-Match": "7"})),
         ("true or false", http.delete(key + "?purge=maybe")),
         ("only be last", http.get(f"{BUCKETS}/b/keys?filter=>.a")),
     ]:

@@ -302,7 +302,7 @@ def test_a_captured_post_is_tried(rpc, http):
         ({"verify_config": {"signing_template": "{ts}{body}"}}, "set timestamp_header"),
         ({"verify_config": {"timestamp_key": "t"}}, "needs a kv_delimiter"),
         ({"verify_config": kit.GITHUB | {"tolerance_seconds": 5}}, "needs {ts}"),
-        ({"verify_config": {"dedup_id_path": "id"}}, "dedup_id_path of"),
+        ({"verify_config": {"dedup_id_path": "id"}}, "invalid dedup_id_path"),
         ({"verify_config": {"signature_key": "k" * 300}}, "at most 255"),
     ],
 )
