@@ -186,7 +186,8 @@ def places_after(after: str | int | None, count: int) -> list[KvWatchCursor]:
     parts = str(after).split(".")
     if len(parts) != count or not all(each == _UNKNOWN or _is_version(each) for each in parts):
         raise ValidationError(
-            f"after of {after!r}: give the position of a change from the same kind of watch"
+            f"invalid after {after!r}: expected the position of a change from the same kind of "
+            "watch"
         )
     return [
         START if each == _UNKNOWN else KvWatchCursor(int(each), int(each), 0, None)

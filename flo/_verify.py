@@ -101,7 +101,7 @@ class _Requests:
         except ServerError as error:
             if error.reason is not Reason.UNKNOWN_OP:
                 raise
-            answer = wire.ReplicasCompared(wire.UNSUPPORTED, b"a comparison needs Flo 0.18.0")
+            answer = wire.ReplicasCompared(wire.UNSUPPORTED, b"comparing replicas needs Flo 0.18.0")
             for node in self._nodes:
                 with suppress(FloError):
                     answer = await self._caller.call_node(node, body, timeout_ms=_POLL_TIMEOUT_MS)

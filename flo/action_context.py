@@ -31,7 +31,7 @@ class ActionWorkerOptions:
         within("concurrency", self.concurrency, 1, _CONCURRENCY_MAX)
         self.block_ms = block_ms_of(self.block_ms) or WORKER_BLOCK_MS_DEFAULT
         if not number_of("action_timeout", self.action_timeout, "s") > 0:
-            raise ValidationError(f"action_timeout of {self.action_timeout}: give more than 0")
+            raise ValidationError(f"action_timeout of {self.action_timeout}: must be more than 0")
 
 
 @dataclass

@@ -79,7 +79,7 @@ class ActionOperations:
             await client.action.register("resize", options=ActionRegisterOptions(max_retries=5))
         """
         if action_type not in tuple(ActionType):
-            raise ValidationError(f"action_type of {action_type!r}: give ActionType.USER")
+            raise ValidationError(f"invalid action_type {action_type!r}: expected ActionType.USER")
         given = options_of(options, ActionRegisterOptions)
         request = ActionRegister(
             namespace_of(given.namespace, self._namespace),
@@ -123,8 +123,8 @@ class ActionOperations:
         namespace, action = namespace_of(given.namespace, self._namespace), name_of(name)
         data = payload_of(input_data, "input")
         if len(data) > DATA_BYTES_MAX:
-            too_long = f"input of {len(data)} bytes: at most {DATA_BYTES_MAX}"
-            raise ValueTooLargeError(f"{too_long}; store it, and pass where it is")
+            too_long = f"input of {len(data)} bytes: at most {DATA_BYTES_MAX} allowed"
+            raise ValueTooLargeError(f"{too_long}; store the data elsewhere, and pass its key")
         request = ActionInvoke(
             namespace,
             action,

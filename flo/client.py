@@ -889,7 +889,9 @@ class FloClient:
         link = self._origin._link
         if link is None:
             if self._origin is not self:
-                raise NotConnectedError("the client that this one is a view of is not connected")
+                raise NotConnectedError(
+                    "the parent client is not connected: call its `connect()` first"
+                )
             raise NotConnectedError("the client is not connected: use `async with`, or `connect()`")
         return link
 
@@ -917,10 +919,10 @@ class FloClient:
     def _terms(self, ttl: Duration, wait: Duration | None, owner: str | None) -> AcquireOptions:
         ttl_s = amount_of(ttl, 1000)
         if ttl_s is None or not _LOCK_TTL_S[0] <= ttl_s <= _LOCK_TTL_S[1]:
-            raise ValidationError(f"ttl of {ttl!r}: give 0.1 s to a day, as 30 or '30s'")
+            raise ValidationError(f"ttl of {ttl!r}: expected 0.1 s to 1 day, such as 30 or '30s'")
         wait_s = inf if wait is None else amount_of(wait, 1000)
         if wait_s is None or wait_s < 0:
-            raise ValidationError(f"wait of {wait!r}: give seconds, or text such as '10s'")
+            raise ValidationError(f"wait of {wait!r}: expected seconds, or text such as '10s'")
         namespace = encode_namespace(self.namespace)
         owner = owner or f"{socket.gethostname()}:{os.getpid()}"
         return AcquireOptions(namespace, rounded(ttl_s * 1000), wait_s, owner)
@@ -931,7 +933,7 @@ def _check_limits(in_flight_max: int, retry: object, timeout_ms: Duration) -> No
     if in_flight_max < 1:
         raise ValidationError(f"in_flight_max of {in_flight_max}: at least 1 is needed")
     if not isinstance(retry, RetryPolicy):
-        raise ValidationError(f"retry of {retry!r}: give a RetryPolicy")
+        raise ValidationError(f"invalid retry {retry!r}: expected a RetryPolicy")
     timeout_s(timeout_ms)
 
 

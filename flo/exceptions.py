@@ -210,8 +210,9 @@ class TableMismatchError(ProtocolError):
         self, server_version: int, server_table: int, *, outcome: Outcome | None = None
     ) -> None:
         super().__init__(
-            f"the node speaks protocol {server_version} with table 0x{server_table:016x}, this"
-            f" client {VERSION} with 0x{TABLE_HASH:016x}: upgrade the older one",
+            f"the node speaks protocol {server_version} with operation table "
+            f"0x{server_table:016x}, this client {VERSION} with 0x{TABLE_HASH:016x}: upgrade the "
+            "older one",
             outcome=outcome,
         )
         self.server_version = server_version
@@ -351,7 +352,7 @@ class UnavailableError(ServerError):
     """No leader was found in time, or the partition accepts no writes now: try again later."""
 
     retryable = True
-    default_message = "Unavailable: no leader, or no writes are taken"
+    default_message = "Unavailable: no leader, or the partition accepts no writes"
     default_status = StatusCode.UNAVAILABLE
 
 

@@ -74,9 +74,13 @@ class KeyOperations:
             await client.keys.remove("web")
         """
         if allow not in tuple(RIGHTS):
-            raise ValidationError(f'allow of {allow!r:.40}: give "read", "write" or "admin"')
+            raise ValidationError(
+                f'invalid allow {allow!r:.40}: expected "read", "write" or "admin"'
+            )
         if namespace == "":
-            raise ValidationError("the namespace of a key is empty: name one, or none for all")
+            raise ValidationError(
+                "the namespace of an API key is empty: pass a namespace, or None for all namespaces"
+            )
         key = new_key()
         request = KeyCreate(
             _encode_name(name),
@@ -141,7 +145,7 @@ class KeyOperations:
                 print(record.who, record.action, record.name)
         """
         if not isinstance(cursor, bytes | None):
-            raise ValidationError("cursor: give that of the page before, or None")
+            raise ValidationError("invalid cursor: pass the previous page's cursor, or None")
         request = AuditRead(cursor or b"", within("limit", limit, 1, PAGE_MAX))
         page = cast(AuditPage, await self._caller().call(request, timeout_ms=timeout_ms))
         return AuditResult([AuditRecord(*row) for row in page.records], page.cursor)
@@ -174,9 +178,11 @@ class KeyOperations:
 
 def _encode_name(name: object) -> bytes:
     if not isinstance(name, str):
-        raise ValidationError(f"the name of a key is a str, not {type(name).__name__}")
+        raise ValidationError(f"the name of an API key must be a str, not {type(name).__name__}")
     if looks_like_key(name):
-        raise ValidationError("give the name of the key, as `flo key list` shows it, not the key")
+        raise ValidationError(
+            "pass the name of the key, as `flo key list` shows it, not the secret key itself"
+        )
     problem = name_problem(name)
     if problem is not None:
         raise ValidationError(problem)
@@ -185,7 +191,7 @@ def _encode_name(name: object) -> bytes:
 
 def _switch(name: str, given: object) -> bool:
     if not isinstance(given, bool):
-        raise ValidationError(f"{name} of {given!r:.40}: give True or False")
+        raise ValidationError(f"{name} of {given!r:.40}: expected True or False")
     return given
 
 

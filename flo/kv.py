@@ -269,7 +269,7 @@ class KVOperations:
         if not keys:
             return []
         if len(keys) > MGET_KEYS_MAX:
-            raise ValidationError(f"mget of {len(keys)} keys: at most {MGET_KEYS_MAX}")
+            raise ValidationError(f"mget of {len(keys)} keys: at most {MGET_KEYS_MAX} allowed")
         namespace = self._namespace(options_of(options, KVMGetOptions).namespace)
         encoded = tuple(encode_key(namespace, key) for key in keys)
         stale = options is not None and options.stale
@@ -310,7 +310,7 @@ class KVOperations:
         """
         given = options_of(options, ScanOptions)
         if not 1 <= given.limit <= V2_SCAN_LIMIT_MAX:
-            raise ValidationError(f"scan limit of {given.limit}: 1 to {V2_SCAN_LIMIT_MAX}")
+            raise ValidationError(f"scan limit of {given.limit}: must be 1 to {V2_SCAN_LIMIT_MAX}")
         namespace = self._namespace(given.namespace)
         body = KvScan(
             namespace,
@@ -396,7 +396,7 @@ class KVOperations:
         if len(found.value) == COUNTER_BYTES and not is_text(found.value):
             return number_of(found.value)
         raise BadRequestError(
-            f"the value of {key!r} is no counter: read it with get",
+            f"the value of {key!r} is not a counter: read it with get",
             reason=Reason.WRONG_TYPE,
             ran=Ran.NO,
         )
@@ -568,7 +568,7 @@ class KVOperations:
             print(await client.kv.delete_many(["user:7", "user:8"]))  # 0
         """
         if isinstance(keys, str | bytes):
-            raise ValidationError(f"keys of {keys!r}: give a list of keys")
+            raise ValidationError(f"invalid keys {keys!r}: expected a list of keys")
         space = self._namespace(namespace)
         encoded = [encode_key(space, key) for key in keys]
         caller = self._caller()
@@ -677,7 +677,7 @@ class KVOperations:
                 break
         """
         if (key is None) == (prefix is None):
-            raise ValidationError("watch: give either a key or a prefix")
+            raise ValidationError("watch: pass either a key or a prefix")
         if tail and after is not None:
             raise ValidationError("watch: after and tail cannot be combined")
         space, caller = self._namespace(namespace), self._caller()
@@ -730,7 +730,9 @@ class KVOperations:
         """
         given = options_of(options, HistoryOptions)
         if not 1 <= given.limit <= HISTORY_ENTRIES_MAX:
-            raise ValidationError(f"history limit of {given.limit}: 1 to {HISTORY_ENTRIES_MAX}")
+            raise ValidationError(
+                f"history limit of {given.limit}: must be 1 to {HISTORY_ENTRIES_MAX}"
+            )
         namespace = self._namespace(given.namespace)
         encoded = encode_key(namespace, key)
         caller = self._caller()
@@ -948,7 +950,9 @@ class KVOperations:
         """
         whole("txn_id", txn_id)
         if not 0 < txn_id < 1 << 64:
-            raise ValidationError(f"transaction {txn_id}: give an id that begin has given")
+            raise ValidationError(
+                f"invalid transaction id {txn_id}: pass the id of a transaction from kv.begin"
+            )
         caller = self._caller()
         # The upper 16 bits of an id are its partition.
         partition = txn_id >> 48
@@ -978,7 +982,9 @@ def _sum(outcomes: list[int | BaseException]) -> int:
 def _path(path: str) -> bytes:
     encoded = encode_text(path, "path")
     if len(encoded) > JSON_PATH_BYTES_MAX:
-        raise ValidationError(f"path of {len(encoded)} bytes: at most {JSON_PATH_BYTES_MAX}")
+        raise ValidationError(
+            f"path of {len(encoded)} bytes: at most {JSON_PATH_BYTES_MAX} allowed"
+        )
     return encoded
 
 
@@ -987,5 +993,5 @@ def _parsed(document: bytes) -> object:
         value: object = json.loads(document)
     except ValueError as error:
         # A number with more digits than Python converts, which is still valid JSON.
-        raise ProtocolError(f"the JSON in the answer cannot be read: {error}") from error
+        raise ProtocolError(f"the JSON in the response cannot be parsed: {error}") from error
     return value

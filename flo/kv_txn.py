@@ -332,8 +332,8 @@ class Transaction:
     def _here(self, options: _O) -> _O:
         if options.namespace is not None and options.namespace.encode() != self._namespace:
             raise ValidationError(
-                f"namespace {options.namespace!r}: a transaction has one namespace,"
-                f" {self._namespace.decode()!r}"
+                f"namespace {options.namespace!r} cannot be used: a transaction has one "
+                f"namespace, here {self._namespace.decode()!r}"
             )
         return options
 
@@ -346,7 +346,9 @@ class Transaction:
     def _check_unsent(self) -> None:
         self._check_open()
         if self._commit_asked:
-            raise TxnFinishedError("the commit was sent, so its outbox takes nothing more")
+            raise TxnFinishedError(
+                "the commit was already sent, so the transaction's outbox accepts no more writes"
+            )
 
     def _refuse(self, operation: str) -> NoReturn:
         self._check_open()

@@ -40,7 +40,7 @@ class TransactionBlock:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        assert self._txn is not None, "a block that is left was entered"
+        assert self._txn is not None, "__aexit__ was called without __aenter__"
         if error is not None:
             await self._txn.__aexit__(kind, error, traceback)
             return

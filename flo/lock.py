@@ -38,7 +38,7 @@ _NEWS_FIRST_S = 0.05
 _RENEWALS = 3
 """How often a lock is renewed in its time to live."""
 _ASK_AGAIN_S = 0.1
-_NOT_RENEWED = "it was not renewed in time"
+_NOT_RENEWED = "the lock was not renewed in time"
 _USED_SHARE = 0.9
 """The part of the time to live that a holder uses, so that its work can end before another one's
 begins, also if their clocks run at somewhat different speeds."""
@@ -99,7 +99,7 @@ class Lock:
         self._token = 0
         self._until_s = -inf
         """By the monotonic clock: the holder may rely on the lock until then."""
-        self._why = "it is not held"
+        self._why = "the lock is not held"
         self._renewing: asyncio.Task[None] | None = None
         self._scope: asyncio.Timeout | None = None
 
@@ -107,7 +107,7 @@ class Lock:
         """A forked child does not hold what its parent holds, and must not release it."""
         if self._process != os.getpid():
             self._reset()
-            self._why = "a forked process does not inherit it"
+            self._why = "a forked process does not inherit the lock"
 
     @property
     def key(self) -> str:
@@ -159,7 +159,7 @@ class Lock:
         self._leave_to_parent()
         until_s = monotonic() + self._wait_s
         if not await _entered(self._turn, until_s):
-            self._why = f"{self._owner} has it"
+            self._why = f"{self._owner} holds the lock"
             return False
         is_taken = False
         try:
@@ -169,8 +169,8 @@ class Lock:
                 self._line = line
                 is_taken = await self._take(until_s)
             else:
-                others = "others in this program wait for it"
-                self._why = f"{line.owner} has it" if line.owner else others
+                others = "other tasks in this program are waiting for the lock"
+                self._why = f"{line.owner} holds the lock" if line.owner else others
         finally:
             if not is_taken:
                 self._leave_line()
@@ -241,7 +241,7 @@ class Lock:
                     continue
                 left_s = until_s - monotonic()
                 if left_s <= 0:
-                    self._why = f"{owner_of(found)} has it"
+                    self._why = f"{owner_of(found)} holds the lock"
                     return False
                 before = found.version
                 found = await news_of(self._kv, self._key, min(news_s, left_s))
@@ -310,7 +310,9 @@ class Lock:
                         self._until_s = at_s + self._usable_s
                         return True
                     if isinstance(error, ConflictError | NotFoundError):
-                        self._why = "it expired by the cluster's clock, or another holder has it"
+                        self._why = (
+                            "the lock expired by the cluster's clock, or another holder has it"
+                        )
                         return False
                     self._why = f"{_NOT_RENEWED}: {error}"
                 if answered:
@@ -356,11 +358,16 @@ class Lock:
         try:
             await self._kv.put(self._key, RELEASED, options, timeout_ms=timeout_ms)
         except ConflictError:
-            self._why = "it had expired by the cluster's clock"
+            self._why = "the lock had expired by the cluster's clock"
             return False
         except FloError as error:
-            _logger.warning("%s is free in %.1f s: %s", self._key, left_s / _USED_SHARE, error)
-        self._why = "it was released"
+            _logger.warning(
+                "could not release the lock %s, which expires in %.1f s: %s",
+                self._key,
+                left_s / _USED_SHARE,
+                error,
+            )
+        self._why = "the lock was released"
         return True
 
 

@@ -72,7 +72,7 @@ class NamespaceOperations:
         """
         given = options_of(options, NamespaceConfigureOptions)
         if given.history_bytes is None:
-            raise ValidationError("no setting is given: set history_bytes")
+            raise ValidationError("no setting was passed: set history_bytes")
         history_bytes = within("history_bytes", given.history_bytes, 0, HISTORY_BYTES_MAX)
         namespace = encode_namespace(name)
         caller = self._caller()

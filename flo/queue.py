@@ -575,7 +575,9 @@ class QueueOperations:
             await client.queue.set_limits("mail", max_messages=100_000, max_bytes=1 << 30)
         """
         if max_messages is None and max_bytes is None:
-            raise ValidationError("no limit is given: set max_messages or max_bytes; 0 removes one")
+            raise ValidationError(
+                "no limit was passed: set max_messages or max_bytes; 0 removes a limit"
+            )
         messages = within_if_given("max_messages", max_messages, 0, QUOTA_MAX)
         nbytes = within_if_given("max_bytes", max_bytes, 0, QUOTA_MAX)
         space, name = self._place(queue, namespace)

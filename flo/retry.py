@@ -15,7 +15,7 @@ _DOUBLINGS_MAX = 30
 
 def _attempts(given: float) -> float:
     if not isinstance(given, int | float):
-        raise ValidationError(f"max_attempts of {given!r}: give a number")
+        raise ValidationError(f"max_attempts of {given!r}: expected a number")
     # The deadline still ends a call with unlimited retries.
     if given == math.inf:
         return math.inf

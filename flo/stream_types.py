@@ -70,7 +70,7 @@ class StreamID:
         try:
             return cls(int(time), int(sequence or 0))
         except ValueError:
-            raise ValueError(f"{text!r} is no stream id: write it as 1700000000000-0") from None
+            raise ValueError(f"{text!r} is not a stream id: write it as 1700000000000-0") from None
 
     def __str__(self) -> str:
         return f"{self.timestamp_ms}-{self.sequence}"

@@ -661,7 +661,7 @@ class StreamOperations:
         """
         options = options_of(options, StreamGroupCreateOptions)
         if options.mode not in _MODES:
-            raise ValidationError(f"mode of {options.mode!r}: give a GroupMode")
+            raise ValidationError(f"invalid mode {options.mode!r}: expected a GroupMode")
         namespace, name = self._place(stream, options.namespace)
         body = group_wire.GroupCreate(
             namespace,
@@ -1061,9 +1061,11 @@ def _age_of(options: StreamTrimOptions) -> int | None:
     max_age_s = age_s_of("max_age_seconds", options.max_age_seconds, 1, RETENTION_AGE_S_MAX)
     bounds = (options.max_len, max_age_s, options.max_bytes)
     if options.before is None and bounds == (None, None, None):
-        raise ValidationError("trim: give before, max_len, max_age_seconds or max_bytes")
+        raise ValidationError("trim: pass before, max_len, max_age_seconds or max_bytes")
     if any(bound is not None and bound < 1 for bound in bounds):
-        raise ValidationError("trim: a bound is at least 1; delete removes a whole stream")
+        raise ValidationError(
+            "trim: each limit must be at least 1; use delete to remove a whole stream"
+        )
     return max_age_s
 
 
@@ -1074,5 +1076,7 @@ def _namespace_of(body: Body) -> bytes:
 def group_name(name: str, what: str) -> bytes:
     encoded = encode_text(name, f"{what} name")
     if not 1 <= len(encoded) <= 255 or b"\x00" in encoded:
-        raise ValidationError(f"{what} name of {len(encoded)} bytes: 1 to 255, without NUL")
+        raise ValidationError(
+            f"{what} name of {len(encoded)} bytes: must be 1 to 255 bytes long, without NUL"
+        )
     return encoded

@@ -172,7 +172,7 @@ def check(app: App, client: object, *, progress: Callable[[int, int], object] | 
     check_app(app)
     wrapped = getattr(client, "_wrapped", client)
     if not isinstance(wrapped, FloClient):
-        raise ValidationError(f"client of {client!r:.80}: give a FloClient")
+        raise ValidationError(f"invalid client {client!r:.80}: expected a FloClient")
     checking = Check(wrapped.runs._gateway, app, progress).run()
     return checking if wrapped is client else cast(Any, client)._runner.run(checking)
 
@@ -200,7 +200,7 @@ def _first_run(
     version: int | None,
 ) -> InMemoryRun:
     if not isinstance(function, Function):
-        raise ValidationError(f"{function!r} is no function of an app: use @app.function")
+        raise ValidationError(f"{function!r} is not a function of an app: use @app.function")
     start = rehearsal.new_start(function, value)
     if function._is_strict:
         verify_input(function, value, start.input)

@@ -182,7 +182,7 @@ _STATUS_MESSAGES = {
     StatusCode.INTERNAL_ERROR: "Internal server error",
     StatusCode.OVERLOADED: "Server overloaded",
     StatusCode.RATE_LIMITED: "Request rate limit exceeded",
-    StatusCode.UNAVAILABLE: "Unavailable: no leader, or no writes are taken",
+    StatusCode.UNAVAILABLE: "Unavailable: no leader, or the partition accepts no writes",
 }
 
 

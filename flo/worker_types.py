@@ -53,14 +53,14 @@ class StreamWorkerOptions:
 def streams_of(streams: Sequence[str]) -> tuple[str, ...]:
     """Raises ValidationError for a single name, which would be a stream for each letter."""
     if isinstance(streams, str):
-        raise ValidationError(f"streams: give a list, as [{streams!r}]")
+        raise ValidationError(f"streams: expected a list, such as [{streams!r}]")
     return tuple(streams)
 
 
 def check_handler(handler: object) -> None:
     """Raises ValidationError."""
     if not callable(handler):
-        raise ValidationError(f"handler: give an async function, not {handler!r}")
+        raise ValidationError(f"handler: expected an async function, not {handler!r}")
 
 
 def message_timeout_s(message_timeout: Duration) -> float:

@@ -335,7 +335,7 @@ class WorkflowOperations:
                 return await self.status(format_id(run), options)
             if not wait_ms:
                 raise RequestTimeoutError(
-                    f"the run {run_id!r} has not ended in time, and continues"
+                    f"the run {run_id!r} has not ended in time, and continues to execute"
                 )
 
     async def id_of(self, run_id: str, options: WorkflowStatusOptions | None = None) -> str:

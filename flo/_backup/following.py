@@ -136,7 +136,7 @@ class ContinuousBackup:
             try:
                 return await self._extend(present)
             except GapError as gap:
-                self._warn(f"{gap}: a new set of snapshots begins")
+                self._warn(f"{gap}: starting a new full backup")
                 self._set = None
                 await self.stop()
         return self._begin_set(await self._recorder.create())
@@ -147,7 +147,7 @@ class ContinuousBackup:
             first = await self._recorder.cut(renewal.result(), with_digests=True)
         except (FloError, GapError) as error:
             pause_s = self._renew_pause_s
-            self._warn(f"{error}: the next set is tried again in {span(round(1000 * pause_s))}")
+            self._warn(f"{error}: retrying the full backup in {span(round(1000 * pause_s))}")
             self._renew_at = time.monotonic() + pause_s
             self._renew_pause_s = min(2 * pause_s, _RENEW_AGAIN_MAX_S)
             return None
@@ -180,6 +180,6 @@ class ContinuousBackup:
             for path in later:
                 found.add(read_manifest(path))
         except DamagedError as error:
-            self._warn(f"{error}: a new set of snapshots begins")
+            self._warn(f"{error}: starting a new full backup")
             return None
         return found

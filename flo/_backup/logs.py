@@ -34,13 +34,18 @@ async def copy_log(
     known = after if isinstance(after, PartitionManifest) else None
     index = after.entry if isinstance(after, PartitionManifest) else after + 1
     if index > mark.entry - (known is not None):
-        raise GapError(f"the log of partition {mark.partition} is shorter than before")
+        raise GapError(
+            f"the log of partition {mark.partition} is shorter than at the previous restore point"
+        )
     while index <= mark.entry:
         records = await _read(source, LogRead(0, mark.partition, index, mark.entry))
         for term, crc, record in _split(records):
             if known is not None and index == known.entry:
                 if (term, crc) != (known.term, known.crc):
-                    raise GapError(f"partition {mark.partition} has another log than before")
+                    raise GapError(
+                        f"the log of partition {mark.partition} was replaced since the previous "
+                        "restore point"
+                    )
             else:
                 file.write(record)
             if index == mark.entry and (term, crc) != (mark.term, mark.crc):
@@ -77,6 +82,6 @@ def _split(records: bytes) -> Iterator[tuple[int, int, bytes]]:
         term, length, crc = RECORD_HEAD.unpack_from(records, at)
         record = records[at : at + RECORD_HEAD.size + length]
         if crc32(record[RECORD_HEAD.size :]) != crc:
-            raise UnavailableError("an entry of the log was damaged on its way")
+            raise UnavailableError("a log entry was corrupted in transit")
         yield term, crc, record
         at += len(record)

@@ -86,7 +86,7 @@ def time_of(path: Path) -> int:
     try:
         moment = datetime.strptime(path.name[:20], "%Y%m%dT%H%M%S.%f%z")
     except ValueError:
-        raise DamagedError(path, "has no time in its name") from None
+        raise DamagedError(path, "has no timestamp in its file name") from None
     return (moment - _EPOCH) // timedelta(milliseconds=1)
 
 
@@ -109,7 +109,9 @@ def read_manifest(path: Path) -> RestorePoint:
     for block in verified_blocks(path):
         data += block
         if len(data) > _BYTES_MAX:
-            raise DamagedError(path, f"is no manifest: it has more than {_BYTES_MAX:,} bytes")
+            raise DamagedError(
+                path, f"is not a backup manifest: it has more than {_BYTES_MAX:,} bytes"
+            )
     try:
         content = json.loads(data)
         if _field(content, "format", int) > FORMAT:
@@ -117,9 +119,11 @@ def read_manifest(path: Path) -> RestorePoint:
             raise DamagedError(path, f"has a later format: use Flo {release} or newer")
         cut = _cut_of(content, path)
     except (ValueError, RecursionError) as error:
-        raise DamagedError(path, f"is no manifest of a Flo backup: {error}") from error
+        raise DamagedError(path, f"is not a manifest of a Flo backup: {error}") from error
     if cut.at_ms != time_of(path):
-        raise DamagedError(path, "was renamed: it is the manifest of another time")
+        raise DamagedError(
+            path, "was renamed: the timestamp in its name differs from the one in the manifest"
+        )
     return cut
 
 
@@ -130,9 +134,9 @@ def _cut_of(content: object, path: Path) -> RestorePoint:
     numbers = [each.partition for each in parts]
     is_complete = 0 < count <= PARTITIONS_MAX and numbers[:count] == list(range(count))
     if not is_complete or numbers[count:] not in ([], [CONTROL]):
-        raise ValueError(f"it does not list {count} partitions")
+        raise ValueError(f"the manifest does not list {count} partitions")
     if any((each.snapshot is None) != bool(previous) for each in parts):
-        raise ValueError("it needs either snapshots or a previous restore point")
+        raise ValueError("the manifest needs either snapshots or a previous restore point")
     cluster_id, at_ms = _field(content, "cluster_id", str), _field(content, "at_ms", int)
     directories = tuple(map(str, _field(content, "directories", list)))
     return RestorePoint(
@@ -155,12 +159,12 @@ def _file(row: object, name: str) -> str:
     """Never a path, which could lead out of the backup."""
     found = _field(row, name, str)
     if not _FILE.match(found):
-        raise ValueError(f"{name!r} names no file of a backup")
+        raise ValueError(f"{name!r} is not a valid backup file name")
     return found
 
 
 def _field(row: object, name: str, kind: type[_T]) -> _T:
     found = row.get(name) if isinstance(row, dict) else None
     if type(found) is not kind or (isinstance(found, int) and not 0 <= found < 1 << 63):
-        raise ValueError(f"{name!r} is missing or wrong")
+        raise ValueError(f"the field {name!r} is missing or invalid")
     return found

@@ -158,7 +158,10 @@ class Recorder:
         # The same files give the same states, and `follow` stores no cut during a restore.
         is_tried = self._tried.get(manifests[0].parent) == cuts[-1].path
         if not is_tried and self._verifier.mismatches(cuts, advance):
-            raise DamagedError(manifests[0].parent, "has a digest that its restored state lacks")
+            raise DamagedError(
+                manifests[0].parent,
+                "failed verification: the restored state does not match the recorded digest",
+            )
 
     def _is_restorable(self, advance: Advance, manifests: list[Path]) -> bool:
         first = manifests[0]
@@ -227,7 +230,7 @@ class Recorder:
         if isinstance(after, RestorePoint):
             starts = {each.partition: each for each in after.parts}
         if starts.keys() != {each.partition for each in marks}:
-            raise GapError("the cluster has other partitions than before")
+            raise GapError("the cluster's partitions have changed since the previous restore point")
         parts: list[PartitionManifest] = []
         for mark in marks:
             number, begun = mark.partition, file.size
@@ -250,8 +253,9 @@ class Recorder:
         at_ms = time_of_cut(stamps, now_ms())
         if at_ms < max(stamps) and not self._clocks_differ:
             self._warn(
-                "the time of a partition is more than a minute ahead of other clocks, so restore"
-                " points get the earlier time: check this machine's clock, and run `flo doctor`"
+                "a partition's clock is more than a minute ahead of other clocks, so restore "
+                "points are stamped with the earlier time: check this machine's clock, and run "
+                "`flo doctor`"
             )
         self._clocks_differ = at_ms < max(stamps)
         if self._last_ms <= at_ms + SKEW_MS:
@@ -264,8 +268,8 @@ class Recorder:
     def _check_cluster(self) -> None:
         if self._source.cluster_id != self._cluster_id:
             raise BackupError(
-                f"cluster {self._source.cluster_id} answers now in place of {self._cluster_id}:"
-                f" back it up to another directory than {self._target.path}"
+                f"cluster {self._source.cluster_id} now responds instead of cluster "
+                f"{self._cluster_id}: back it up to a directory other than {self._target.path}"
             )
         present = self._source.directories
         self._directories = check_founding(self._directories, present, self._target.path)

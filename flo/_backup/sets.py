@@ -82,8 +82,8 @@ def finished_sets(directory: Path) -> list[list[Path]]:
     found = [each for folder in sets_in(directory) if (each := manifests_of(folder))]
     if not found:
         raise BackupError(
-            f"{directory} has no complete backup: name the directory that `flo backup create` or"
-            " `flo backup follow` has written"
+            f"{directory} has no complete backup: specify the directory that `flo backup create` "
+            "or `flo backup follow` has written"
         )
     return found
 
@@ -106,8 +106,8 @@ def check_same_cluster(cut: RestorePoint, first: RestorePoint) -> None:
     if cut.cluster_id != first.cluster_id:
         raise DamagedError(
             cut.path,
-            f"is of cluster {cut.cluster_id}, but {first.path} of {first.cluster_id}: keep each"
-            " cluster's backups in a directory of their own",
+            f"belongs to cluster {cut.cluster_id}, but {first.path} to cluster "
+            f"{first.cluster_id}: keep each cluster's backups in a directory of their own",
         )
 
 
@@ -121,14 +121,16 @@ def choose(directory: Path, at_ms: int | None = None) -> Path:
         first_ms = min(map(time_of, paths))
         if at_ms < first_ms:
             raise BackupError(
-                f"{directory} has no restore point before {moment(at_ms)}: its first is"
-                f" of {moment(first_ms)}"
+                f"{directory} has no restore point before {moment(at_ms)}: the earliest is from "
+                f"{moment(first_ms)}"
             )
         paths = sorted((path for path in paths if time_of(path) <= at_ms), key=time_of)
     whole = [path for path in paths if not is_lost(path)]
     if whole and is_lost(paths[-1]):
         before = moment(time_of(whole[-1]))
-        raise DamagedError(paths[-1], f"is missing; the last complete restore point is of {before}")
+        raise DamagedError(
+            paths[-1], f"is missing; the last complete restore point is from {before}"
+        )
     return paths[-1]
 
 
@@ -152,7 +154,9 @@ def check_follows(cut: RestorePoint, before: RestorePoint) -> None:
     """Raises DamagedError."""
     is_alike = cut.cluster_id == before.cluster_id and len(cut.parts) == len(before.parts)
     if not (is_alike and before.at_ms < cut.at_ms and cut.previous == before.path.name):
-        raise DamagedError(cut.path, f"does not continue {before.path.name}: it is foreign here")
+        raise DamagedError(
+            cut.path, f"does not continue {before.path.name}: it belongs to a different backup"
+        )
 
 
 def entries_of(

@@ -80,7 +80,7 @@ async def _copy(
             await cancellable(check, advance)
         except DamagedError as damage:
             damage.path.unlink(missing_ok=True)
-            origins.warn(f"node {node} has sent a snapshot that is not used: {damage}")
+            origins.warn(f"node {node} sent a damaged snapshot, which was discarded: {damage}")
             failure = UnavailableError(
                 f"no replica of partition {partition} has sent an intact snapshot: run `flo doctor`"
             )
@@ -118,7 +118,7 @@ async def _take(source: Source, node: int, partition: int, advance: Advance) -> 
         newest = await source.ask(SnapshotTake(node, partition, least))
         pause_s = min(max(1.5 * pause_s, _POLL_FIRST_S), _POLL_S)
     if not newest.entry:
-        raise UnavailableError(f"node {node} has nothing of partition {partition} yet")
+        raise UnavailableError(f"node {node} has no data for partition {partition} yet")
     return newest
 
 

@@ -33,8 +33,8 @@ def check_founding(
     places = {each.rpartition("/")[0] for each in former}
     if any(each.rpartition("/")[0] in places and each not in former for each in present):
         raise BackupError(
-            f"{backup} is of another cluster with the same settings, or this one was recreated"
-            " on empty disks: restore that backup, or choose another directory"
+            f"{backup} is a backup of another cluster with the same settings, or this cluster was "
+            "recreated on empty disks: restore that backup, or choose another directory"
         )
     return tuple(dict.fromkeys([*former, *present]))
 
@@ -100,8 +100,8 @@ class Target:
                 continue
             if cut.cluster_id != cluster_id:
                 raise BackupError(
-                    f"{cut.path} is a backup of cluster {cut.cluster_id}, this one is {cluster_id}:"
-                    " choose another directory"
+                    f"{cut.path} is a backup of cluster {cut.cluster_id}, but the connected "
+                    f"cluster is {cluster_id}: choose another directory"
                 )
             return check_founding(cut.directories, directories, cut.path)
         return tuple(directories)
@@ -150,9 +150,12 @@ class Target:
 
     def _check_content(self) -> None:
         if manifests_of(self.path):
-            raise BackupError(f"{self.path} is one set of a backup: name the directory above it")
+            raise BackupError(
+                f"{self.path} is a snapshot set inside a backup: specify its parent directory"
+            )
         names = [each for each in names_in(self.path) if each[0] != "." and each != "lost+found"]
         if names and not any(map(SET_NAME.match, names)):
             raise BackupError(
-                f"{self.path} is no directory of backups, it has {names[0]}: choose an empty one"
+                f"{self.path} is not a backup directory (it contains {names[0]}): choose an empty "
+                "directory"
             )

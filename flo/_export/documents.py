@@ -203,7 +203,7 @@ def to_row(document: Document) -> Row:
     unknown = document.keys() - _KNOWN[kind]
     if unknown:
         known = ", ".join(sorted(_KNOWN[kind]))
-        raise Malformed(f"{min(unknown)!r} is no field of a {name}, which has: {known}")
+        raise Malformed(f"{min(unknown)!r} is not a field of a {name}, whose fields are: {known}")
     row = (int(kind), *(field.read(document) for field in _FIELDS[kind]))
     more, latest = _MORE_FIELDS.get(kind, ()), _LATEST_FIELDS.get(kind, ())
     if any(name in document for field in latest for name in field.names):

@@ -49,7 +49,7 @@ async def export_objects(
     try:
         place = () if after is None else place_of(to_rows(dict(after))[-1])
     except Malformed as error:
-        raise ValidationError(f"'after' is no exported object: {error}") from error
+        raise ValidationError(f"'after' is not an exported object: {error}") from error
     has_runs = await await_posts(caller)
     if not place or place[0] not in RUN_KINDS:
         async for row in read_rows(caller, wanted, begins, place):
@@ -80,8 +80,9 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
             if readings > _READINGS_MAX:
                 run = format_id(cast(bytes, row[4]))
                 raise UnavailableError(
-                    f"run {run} is too large to be read at once, and has continued as new during"
-                    f" each of {_READINGS_MAX} readings: export again after flo run pause {run}"
+                    f"run {run} is too large for one request, and restarted with continue_as_new "
+                    f"during each of {_READINGS_MAX} attempts to read it: run `flo run pause "
+                    f"{run}`, then export again"
                 )
             parts = [row]
         else:

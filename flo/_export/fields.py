@@ -75,7 +75,9 @@ class Text:
     def read(self, document: Document) -> bytes:
         data = self._read(document)
         if len(data) > self._bytes_max:
-            raise Malformed(f"{self._name!r} has {len(data)} bytes: at most {self._bytes_max}")
+            raise Malformed(
+                f"{self._name!r} has {len(data)} bytes: at most {self._bytes_max} allowed"
+            )
         if self._is_name and (not data or b"\x00" in data):
             raise Malformed(f"{self._name!r} {'contains a NUL' if data else 'is empty'}")
         return data
@@ -83,17 +85,17 @@ class Text:
     def _read(self, document: Document) -> bytes:
         plain, encoded = document.get(self._name), document.get(self._encoded)
         if plain is not None and encoded is not None:
-            raise Malformed(f"both {self._name!r} and {self._encoded!r} are given")
+            raise Malformed(f"both {self._name!r} and {self._encoded!r} are set: use only one")
         if isinstance(plain, str):
             try:
                 return plain.encode()
             except UnicodeEncodeError as error:
-                raise Malformed(f"{self._name!r} is no valid text: {error.reason}") from error
+                raise Malformed(f"{self._name!r} is not valid text: {error.reason}") from error
         if isinstance(encoded, str):
             try:
                 return base64.b64decode(encoded, validate=True)
             except binascii.Error as error:
-                raise Malformed(f"{self._encoded!r} is no base64: {error}") from error
+                raise Malformed(f"{self._encoded!r} is not valid base64: {error}") from error
         if plain is None and encoded is None:
             if self._optional:
                 return b""
@@ -258,7 +260,7 @@ class Headers:
     def read(self, document: Document) -> tuple[tuple[bytes, bytes], ...]:
         is_encoded = "headers_base64" in document
         if is_encoded and "headers" in document:
-            raise Malformed("both 'headers' and 'headers_base64' are given")
+            raise Malformed("both 'headers' and 'headers_base64' are set: use only one")
         given = document.get("headers_base64" if is_encoded else "headers", {})
         pairs: list[object] = []
         if isinstance(given, dict):
@@ -275,7 +277,7 @@ def _from_base64(header: tuple[bytes, bytes]) -> tuple[bytes, bytes]:
     try:
         name, text = (base64.b64decode(each, validate=True) for each in header)
     except binascii.Error as error:
-        raise Malformed(f"'headers_base64' is no base64: {error}") from error
+        raise Malformed(f"'headers_base64' is not valid base64: {error}") from error
     return name, text
 
 
@@ -286,5 +288,5 @@ def _header(pair: object) -> tuple[bytes, bytes]:
             try:
                 return name.encode(), text.encode()
             except UnicodeEncodeError as error:
-                raise Malformed(f"a header is no valid text: {error.reason}") from error
-    raise Malformed("a header is a name and a text")
+                raise Malformed(f"a header is not valid text: {error.reason}") from error
+    raise Malformed("a header's name and value must be strings")

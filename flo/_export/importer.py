@@ -47,8 +47,8 @@ _BATCHES_MAX = 2
 """Limit on concurrent batches, which leaves the nodes time for other clients."""
 
 _RUN_REFUSED = (
-    "does not fit: its function is not defined or has too many sets of labels, a run of another"
-    " function has its id, or it is too large"
+    "cannot be imported: its function is not defined or has too many sets of labels, a run of "
+    "another function has its id, or it is too large"
 )
 
 _Name: TypeAlias = tuple[int, bytes, bytes]
@@ -156,9 +156,9 @@ class _Import:
                 await self._lanes[partition].add(numbered)
         else:
             why = (
-                f"has an id of partition {partition} of {count}, but its function is in {home}:"
-                " import it under the same names, into as many partitions as the exported cluster"
-                " had"
+                f"has an id that belongs to partition {partition} of {count}, but its function is "
+                f"in partition {home}: keep the original namespace and function names, and import "
+                "into as many partitions as the exported cluster had"
             )
             self._count(last, REFUSED, why)
 
@@ -177,8 +177,8 @@ class _Import:
             self._number += 1
         elif section != KEYS and of < self._name:
             raise ValidationError(
-                f"{describe(row)} is out of order: queues and streams come in the order of their"
-                " names, each in one piece, as they were exported"
+                f"{describe(row)} is out of order: queues and streams must be sorted by name, "
+                "with the objects of each kept together, as they were exported"
             )
         else:
             self._name, self._number = of, 0
@@ -216,7 +216,7 @@ class _Import:
             elif section == SYSTEM and row[1] == ENGINE:
                 continue  # No object of the file.
             elif section < FUNCTIONS or (section < RUNS and self._home_of(row) == partition):
-                why = "exists already" if outcome == EXISTS else "contradicts what is there"
+                why = "exists already" if outcome == EXISTS else "conflicts with existing data"
                 self._count(row, outcome, why)
 
     def _count(self, row: Row, outcome: int, why: str) -> None:

@@ -53,7 +53,9 @@ class _RunId:
             return b""
         run = parse_id(given) if isinstance(given, str) else None
         if run is None:
-            raise Malformed(f"{self.names[0]!r} must be the id of a run: r and 26 characters")
+            raise Malformed(
+                f"{self.names[0]!r} must be the id of a run: 'r' followed by 26 characters"
+            )
         return run
 
 
@@ -75,7 +77,7 @@ class _List:
         if not isinstance(given, list) or not all(isinstance(item, dict) for item in given):
             raise Malformed(f"{self.name!r} must be a list of objects")
         if len(given) > self._most:
-            raise Malformed(f"{self.name!r} has {len(given)} items: at most {self._most}")
+            raise Malformed(f"{self.name!r} has {len(given)} items: at most {self._most} allowed")
         rows: list[Row] = []
         for number, item in enumerate(given):
             try:
@@ -161,7 +163,7 @@ def _read(fields: Sequence[Field], document: Document, known: set[str]) -> Row:
     unknown = document.keys() - known
     if unknown:
         plain = ", ".join(sorted(name for name in known if not name.endswith("_base64")))
-        raise Malformed(f"{min(unknown)!r} is no field here, these are: {plain}")
+        raise Malformed(f"unknown field {min(unknown)!r}: the valid fields are {plain}")
     return tuple(field.read(document) for field in fields)
 
 

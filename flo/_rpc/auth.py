@@ -47,7 +47,7 @@ class KeyConnector:
         try:
             check_answer(await channel.send(auth, CallContext(deadline_ms=_AUTH_MS)))
         except BaseException:
-            channel.close("its key was not accepted")
+            channel.close("the API key was not accepted")
             raise
         return channel
 
@@ -58,7 +58,7 @@ def connector_of(
     """What opens a client's connections, and whether the client must stay at its endpoints: the key
     of the cluster's secret never leaves this machine in the clear. Raises ValidationError."""
     if given is not None and tls is not None:
-        raise ValidationError("tls has no effect on a connector of your own: give one of them")
+        raise ValidationError("tls has no effect on a custom connector: pass only one of them")
     stays = tls is None and key is not None and key.startswith(ROOT_PREFIX)
     connector = TcpConnector(tls=tls, is_local=stays) if given is None else given
     return connector if key is None else KeyConnector(connector, key), stays
@@ -69,16 +69,18 @@ def checked_key(key: object) -> str | None:
     if key is None or isinstance(key, RootKey):
         return key
     if not isinstance(key, str):
-        raise ValidationError(f"key: give the API key as a str, not as {type(key).__name__}")
+        raise ValidationError(f"key: pass the API key as a str, not as {type(key).__name__}")
     key = key.strip()
     if not key:
-        raise ValidationError("the API key is empty: give one of `flo key create`, or none at all")
+        raise ValidationError("the API key is empty: pass a key from `flo key create`, or omit it")
     if len(key) > KEY_BYTES_MAX:
-        raise ValidationError(f"the API key has {len(key)} characters: at most {KEY_BYTES_MAX}")
+        raise ValidationError(
+            f"the API key has {len(key)} characters: at most {KEY_BYTES_MAX} allowed"
+        )
     if not key.isascii() or not key.isprintable() or " " in key:
         raise ValidationError(
-            "the API key has white space or other characters that no key has: give it as"
-            " `flo key create` printed it"
+            "the API key contains white space or other invalid characters: pass it exactly as "
+            "`flo key create` printed it"
         )
     return key
 

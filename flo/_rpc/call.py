@@ -233,7 +233,7 @@ class Call:
         """Describes the tries: partition, number, last node and time."""
         where = "" if self.partition is None else f"partition {self.partition}, "
         last = "" if self.channel is None else f" last at {self.channel.endpoint},"
-        tries = "1 try" if self.attempts == 1 else f"{self.attempts} tries"
+        tries = "1 attempt" if self.attempts == 1 else f"{self.attempts} attempts"
         return f"{where}{tries},{last} within {max(1, round(self.budget_s * 1000))} ms"
 
 

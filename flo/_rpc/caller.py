@@ -121,7 +121,7 @@ class Caller:
 
     def move_from(self, silent: Channel) -> None:
         """Makes the calls on a channel try again, except those that would fail instead."""
-        self._move(silent, "has fallen silent", lambda _call: True)
+        self._move(silent, "has stopped responding", lambda _call: True)
 
     def move_blocked_from(self, draining: Channel) -> None:
         """The same for blocked calls that change nothing, or whose late answer is given back. The
@@ -445,7 +445,7 @@ class Caller:
 
     async def _new_session(self, call: Call) -> Session:
         partition = call.partition
-        assert partition is not None, "a write has a key, and so a partition"
+        assert partition is not None, "a write must have a partition"
         return await self._within(
             call,
             self.sessions.obtain(partition, call.deadline),
@@ -474,7 +474,7 @@ class Caller:
     def _unreachable_message(self) -> str:
         pool = self._router.pool
         if pool.connected:
-            return "the node took no request for the whole time: it is overloaded"
+            return "the node accepted no request before the timeout: it is overloaded"
         return f"no node could be reached: {pool.describe_failures()}"
 
     async def _within(self, call: Call, work: Awaitable[_T], message: Callable[[], str]) -> _T:

@@ -54,8 +54,8 @@ PING_INTERVAL_S = 5.0
 _SIGN_AFTER_S = 1.0
 _TLS_ALERT = b"\x15\x03"
 _NOT_OWN = (
-    "it is not this machine, and the cluster's secret is not sent there without TLS: run this on a"
-    " node's machine, use TLS, or use an API key"
+    "the address is not on this machine, and the cluster's secret is not sent there without TLS: "
+    "run this on a node's machine, use TLS, or use an API key"
 )
 
 _ERROR_OF_FAULT: dict[Fault, type[ProtocolError]] = {
@@ -107,7 +107,7 @@ class TcpConnector:
             raise problem from error
         # A name may have other addresses too, and some systems let programs bind any address.
         if self._is_local and not stays_on_machine(transport):
-            connection.close("it leaves this machine")
+            connection.close("the remote address is not on this machine")
             raise OSError(_NOT_OWN)
         return connection
 
@@ -302,7 +302,7 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         return self._buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        assert self._buffer is not None, "the data is in the buffer"
+        assert self._buffer is not None, "get_buffer must be called before buffer_updated"
         self.data_received(self._buffer[:nbytes].tobytes())
 
     def data_received(self, data: bytes) -> None:

@@ -25,8 +25,8 @@ def key_in_file(path: str, source: str) -> str | None:
     keys, comments = read_lines(read_key_file(path, source))
     if len(keys) > 1:
         raise ValidationError(
-            f"{path} has {len(keys)} lines that are no comments: keep the one with the API key, and"
-            f" begin the others with # [{source}]"
+            f"{path} has {len(keys)} lines that are not comments: keep the one with the API key, "
+            f"and begin the others with # [{source}]"
         )
     text = b" ".join(keys or comments).decode(errors="replace")
     if not keys and " " in text:
@@ -58,7 +58,9 @@ def context_of_files(
     try:
         context = ssl.create_default_context(cafile=ca)
     except OSError as error:
-        why = "it has no PEM certificate" if isinstance(error, ssl.SSLError) else error.strerror
+        why = (
+            "the file has no PEM certificate" if isinstance(error, ssl.SSLError) else error.strerror
+        )
         raise ValidationError(f"cannot use {sources[0]} {ca}: {why}") from error
     try:
         if certificate is not None:

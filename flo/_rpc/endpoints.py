@@ -41,10 +41,12 @@ def parse_endpoints(text: str) -> tuple[Endpoint, ...]:
     A scheme before the first one applies to all. Raises InvalidEndpointError.
     """
     if not isinstance(text, str):
-        raise InvalidEndpointError(f"endpoint of {text!r}: give text, as 'one:9000,two:9000'")
+        raise InvalidEndpointError(
+            f"invalid endpoint {text!r}: expected text, such as 'one:9000,two:9000'"
+        )
     parts = _without_scheme(text.strip()).split(",")
     if len(parts) > ENDPOINTS_MAX:
-        raise InvalidEndpointError(f"{len(parts)} endpoints: at most {ENDPOINTS_MAX} are taken")
+        raise InvalidEndpointError(f"{len(parts)} endpoints: at most {ENDPOINTS_MAX} are allowed")
     return tuple(dict.fromkeys(parse_endpoint(part) for part in parts))
 
 
@@ -57,8 +59,8 @@ def _without_scheme(text: str) -> str:
     if "@" in text:
         # It is not shown, as it may hold a key.
         raise InvalidEndpointError(
-            "an endpoint has no user or password: write host:port, and give an API key with key="
-            " or FLO_KEY"
+            "an endpoint must not contain a user or password: write host:port, and pass an API "
+            "key with key= or FLO_KEY"
         )
     scheme, separator, rest = text.partition("://")
     if not separator:

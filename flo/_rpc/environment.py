@@ -37,7 +37,9 @@ def client_arguments(given: Mapping[str, object]) -> dict[str, object]:
             found[argument] = variables[name]
     if "endpoint" not in found and "FLO_CONFIG" in variables:
         # The default could be another cluster than that of the commands.
-        raise ValidationError("only the command line reads the file in FLO_CONFIG: set FLO_HOST")
+        raise ValidationError(
+            "only the command line reads the file in FLO_CONFIG: set FLO_HOST for the Python client"
+        )
     if "key" not in found:
         found["key"] = _key(variables)
     if "tls" not in found:

@@ -58,7 +58,9 @@ _TRY_AGAIN = frozenset((Status.UNAVAILABLE, Status.OVERLOADED))
 # The partition table that led to this node may be outdated.
 _STALE_ROUTE = frozenset((Reason.LEADER_UNKNOWN, Reason.ANSWER_LOST))
 
-_CHECK_FIRST = ". It may have been executed, or may still be: read before you repeat it"
+_CHECK_FIRST = (
+    ". It may have been executed, or may still be: check the current state before retrying"
+)
 
 
 def may_try_again(refusal: Refusal) -> bool:
@@ -122,7 +124,7 @@ def ended_error(call: Call, ended: ChannelLost) -> FloError:
 
 def timeout_error(call: Call) -> FloError:
     """The exception for a timeout."""
-    advice = _advice(call) or ". Try again, or allow more with timeout_ms"
+    advice = _advice(call) or ". Try again, or raise timeout_ms"
     message = f"{call}: no answer in time ({call.effort()}){advice}"
     return RequestTimeoutError(message, outcome=call.outcome)
 
@@ -136,8 +138,8 @@ def unreachable_error(call: Call, why: str) -> FloError:
 def slots_error(call: Call, in_flight_max: int) -> FloError:
     """The exception for a call that was queued until its timeout."""
     return OverloadedError(
-        f"{call}: {in_flight_max} calls of this client were in flight for the whole"
-        f" {call.budget_s * 1000:g} ms: make fewer at a time, or raise in_flight_max",
+        f"{call}: {in_flight_max} calls of this client were in flight for the whole "
+        f"{call.budget_s * 1000:g} ms: reduce concurrency, or raise in_flight_max",
         reason=Reason.TOO_MANY_PROPOSALS,
         ran=Ran.NO,
     )

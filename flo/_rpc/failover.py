@@ -46,7 +46,7 @@ class FailoverMonitor:
                 is_late = channel.overdue_s(now) > LATE_S and channel not in self._asked
                 if is_late and self._router.pool.has_others and self._tasks.is_open:
                     self._asked.add(channel)
-                    self._tasks.spawn(self._ask(channel), f"flo detour {channel.endpoint}")
+                    self._tasks.spawn(self._ask(channel), f"flo failover {channel.endpoint}")
 
     async def _ask(self, late: Channel) -> None:
         """Returns when the node has answered a ping, or its channel has closed."""

@@ -119,15 +119,15 @@ class IdentityConnector:
         if len(leading) > 1:
             told = sorted(f"{each.endpoint} has {found}" for each, found in self._identified())
             raise ConnectionFailedError(
-                f"the addresses belong to different clusters, and none has most of them:"
-                f" {', '.join(told)}. Give only addresses of one cluster, or name its identity with"
-                " cluster_identity= (--cluster-identity)"
+                "the addresses belong to different clusters, and none has a majority: "
+                f"{', '.join(told)}. Pass only addresses of one cluster, or specify its identity "
+                "with cluster_identity= (--cluster-identity)"
             )
         if not leading:
             return False
         closed = self._adopt(leading[0])
         for channel in [each for each in self._used if self._told.get(each, "") == ""]:
-            channel.close("it has not told the identity of its cluster")
+            channel.close("the node did not report its cluster identity")
             closed.append(channel)
         for channel in closed:
             await channel.wait_closed()
@@ -146,15 +146,18 @@ class IdentityConnector:
             if self.identity and told not in (None, self.identity) and await self._reconsider():
                 told = await _ask(channel)
         except BaseException:
-            channel.close("it has not told the identity of its cluster")
+            channel.close("the node did not report its cluster identity")
             raise
         if self.identity and told and told != self.identity:
             raise OtherClusterError(self._refuse(channel, told))
         if self.identity and (told == "" or (told is None and self._is_fixed)):
             self._keep_unconfirmed(channel)
             if told is None:
-                raise OSError("its release tells no cluster identity: upgrade it, or expect none")
-            raise NotYetError("it does not know the identity of its cluster yet")
+                raise OSError(
+                    "the node's release does not report a cluster identity: upgrade it, or omit "
+                    "cluster_identity"
+                )
+            raise NotYetError("the node does not know the identity of its cluster yet")
         self._use(channel)
         self._note(channel, told)
         if told == "":
@@ -167,7 +170,7 @@ class IdentityConnector:
 
     def _keep_unconfirmed(self, channel: Channel) -> None:
         if self.unconfirmed.setdefault(channel.endpoint, channel) is not channel:
-            channel.close("it was not needed")
+            channel.close("the connection is no longer needed")
 
     def _listen_on(self, channel: Channel) -> None:
         if self._tasks.is_open:
@@ -206,7 +209,7 @@ class IdentityConnector:
         reason = f"it belongs to another cluster: its identity is {told}, not {self.identity}"
         if self._warned.get(channel.endpoint) != told:
             self._warned[channel.endpoint] = told
-            _logger.warning("the node at %s is not used, as %s", channel.endpoint, reason)
+            _logger.warning("the node at %s is not used because %s", channel.endpoint, reason)
         channel.close(reason)
         return reason
 
@@ -281,9 +284,10 @@ class IdentityConnector:
         for told in {each for each in answers.values() if each is not None and each != former}:
             if self._are_most_given(at for at in answers if answers[at] == told):
                 _logger.warning(
-                    "most of the given addresses belong to another cluster now: this client leaves"
-                    " %s for %s. Give cluster_identity= (--cluster-identity) to prevent this",
-                    *(former, told or "one that has no identity yet"),
+                    "most of the configured addresses belong to another cluster now: this client "
+                    "switches from %s to %s. Pass cluster_identity= (--cluster-identity) to "
+                    "prevent this",
+                    *(former, told or "a cluster that has no identity yet"),
                 )
                 self._adopt(told)
                 self._provisional_until_s = 0.0
@@ -298,7 +302,7 @@ class IdentityConnector:
                     await asyncio.sleep(_POLL_AGAIN_S)
                 answers[endpoint] = told
             finally:
-                channel.close("it was opened to ask for the identity")
+                channel.close("the cluster identity check has finished")
 
 
 def checked_identity(identity: object) -> str | None:
@@ -307,8 +311,8 @@ def checked_identity(identity: object) -> str | None:
         return None
     if not isinstance(identity, str) or not re.fullmatch(r"\s*[0-9a-fA-F]{32}\s*", identity):
         raise ValidationError(
-            "a cluster identity is a text of 32 hexadecimal digits: copy cluster_identity from"
-            " `flo cluster status --format json`"
+            "a cluster identity must be a string of 32 hexadecimal digits: copy cluster_identity "
+            "from `flo cluster status --format json`"
         )
     return identity.strip().lower()
 

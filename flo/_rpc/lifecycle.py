@@ -136,8 +136,8 @@ class Link:
                     await self.pool.wait_ready()
         except TimeoutError:
             raise ConnectionFailedError(
-                f"no node could be reached in {within_s:g} s: {self.pool.describe_failures()}."
-                " Check the addresses, and that the nodes run"
+                f"no node could be reached in {within_s:g} s: {self.pool.describe_failures()}. "
+                "Check the addresses, and that the nodes are running"
             ) from None
 
     def health(self) -> ClientHealth:

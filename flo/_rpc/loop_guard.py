@@ -31,18 +31,19 @@ class OwningLoop:
         """Raises WrongLoopError in another loop, thread or process."""
         if not self.thread:
             raise WrongLoopError(
-                "this process was forked after the client was opened, and shares its connections"
-                " with the parent: make and open a client after the fork"
+                "this process was forked after the client was opened, and shares its connections "
+                "with the parent: create and open a client after the fork"
             )
         if self.thread != get_ident():
             raise WrongLoopError(
-                "the client was opened in another thread: make a client for this one, or hand the"
-                " call over with asyncio.run_coroutine_threadsafe"
+                "the client was opened in another thread: create a client for this thread, or "
+                "submit the call with asyncio.run_coroutine_threadsafe"
             )
         if not self.loop.is_running():
             raise WrongLoopError(
-                "the client was opened in another event loop, as by an earlier asyncio.run: make"
-                " and open a client in this one, or keep one loop for the whole program"
+                "the client was opened in another event loop, for example by an earlier "
+                "asyncio.run: create and open a client in this loop, or keep one loop for the "
+                "whole program"
             )
 
 

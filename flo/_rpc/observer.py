@@ -120,7 +120,7 @@ class Reporter:
         try:
             self.observer(event)
         except Exception:  # An error in the observer must not change the result of a call.
-            _logger.exception("the observer raised for %s", event)
+            _logger.exception("the observer raised an exception for event %s", event)
 
 
 def _log(event: ClientEvent) -> None:
@@ -136,15 +136,15 @@ def _text(event: CallRetried | Connected | ConnectFailed | Disconnected) -> str:
         case CallRetried(operation, partition, endpoint, attempts, pause_ms, cause):
             where = "" if partition is None else f" on partition {partition}"
             return (
-                f"{operation}{where}: try {attempts} at {endpoint} failed ({cause}),"
-                f" the next one in {pause_ms:.0f} ms"
+                f"{operation}{where}: attempt {attempts} at {endpoint} failed ({cause}), retrying "
+                f"in {pause_ms:.0f} ms"
             )
         case Connected(endpoint, duration_ms):
             return f"connected to {endpoint} in {duration_ms:.1f} ms"
         case ConnectFailed(endpoint, cause, failures, retry_in_ms):
             return (
-                f"could not connect to {endpoint} ({cause}), {failures} times in a row; not again"
-                f" for {retry_in_ms:.0f} ms"
+                f"could not connect to {endpoint} ({cause}), {failures} times in a row; retrying "
+                f"in {retry_in_ms:.0f} ms"
             )
         case Disconnected(endpoint, cause, unanswered):
             return f"{endpoint}: {cause}; {unanswered} requests were not answered"

@@ -39,7 +39,9 @@ _TRUST_S = 10.0
 # How long closing a client may take because it gives back messages that no caller has got.
 _FINISH_MAX_S = 1.0
 _SILENCE_CHECK_S = 0.5
-NOT_DIALLED = "is not asked: without TLS, the cluster's secret is sent to the given endpoints only"
+NOT_DIALLED = (
+    "was not contacted: without TLS, the cluster's secret is sent to the configured endpoints only"
+)
 _RECONNECT = RetryPolicy(initial_backoff_ms=20, max_backoff_ms=2_000)
 
 
@@ -129,8 +131,8 @@ class Pool:
         if not self._ready:
             raise connection_error(
                 self._nodes.values(),
-                f"no node could be reached: {self.describe_failures()}. Check the addresses, and"
-                " that the nodes run",
+                f"no node could be reached: {self.describe_failures()}. Check the addresses, and "
+                "that the nodes are running",
             )
 
     def set_known(self, addresses: Iterable[Endpoint]) -> None:
@@ -209,8 +211,8 @@ class Pool:
         if channel is None:
             raise connection_error(
                 [node],
-                f"{endpoint} could not be reached: {node.error}. Check the address, and that the"
-                " node runs",
+                f"{endpoint} could not be reached: {node.error}. Check the address, and that the "
+                "node is running",
             )
         return channel
 
@@ -368,7 +370,7 @@ class Pool:
             silence_s = channel.silence_s(now)
             if silence_s > SILENCE_MAX_S:
                 self._nodes[channel.endpoint].fell_silent = True
-                channel.close(f"it answered nothing for {SILENCE_MAX_S:g} s")
+                channel.close(f"the node did not respond for {SILENCE_MAX_S:g} s")
                 continue
             if were_asked and channel.overdue_s(now) > DOUBT_AFTER_S and channel.answers_soon:
                 self._doubt(channel)
@@ -397,7 +399,7 @@ class Pool:
             now = loop.time()
             is_lost = silent.overdue_s(now) > now - began_s
             if isinstance(answer, Pong) and is_lost and silent in self._ready:
-                silent.close("it answers on a new connection only")
+                silent.close("the node responds only on a new connection")
                 self._lost(silent)
                 self._take(node, second, round_trip_s)
                 second = None
@@ -409,7 +411,7 @@ class Pool:
             if silent in self._ready:
                 node.trusted_until_s = loop.time() + _TRUST_S
             if second is not None:
-                second.close("it was not needed")
+                second.close("the connection is no longer needed")
 
     async def _watch(self) -> None:
         loop = asyncio.get_running_loop()

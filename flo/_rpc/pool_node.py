@@ -110,7 +110,7 @@ async def expect_answer(channel: Channel) -> None:
         answer = await channel.send(Ping(), PING)
     finally:
         if answer is None or isinstance(answer, ChannelLost):
-            channel.close("it does not answer")
+            channel.close("the node does not respond")
     if isinstance(answer, ChannelLost):
         raise OSError(answer.message)
 

@@ -51,5 +51,5 @@ async def insist(
                 raise
             failures += 1
             pause_s = pauses.pause_s(failures)
-            _logger.warning("the next try in %.2f s: %s", pause_s, error)
+            _logger.warning("request failed, retrying in %.2f s: %s", pause_s, error)
         await asyncio.sleep(pause_s)

@@ -49,7 +49,7 @@ class Router:
 
     @property
     def pool(self) -> Pool:
-        assert self._pool is not None, "attach comes first"
+        assert self._pool is not None, "attach() must be called before the pool is used"
         return self._pool
 
     @property
@@ -163,7 +163,7 @@ class Router:
             try:
                 self.learn(await fetch())
             except FloError as error:
-                _logger.debug("no partition table: %s", error)
+                _logger.debug("could not fetch the partition table: %s", error)
             # Fetching the table is no use of the client.
             self._used = False
             await asyncio.sleep(REFRESH_PAUSE_S)
@@ -204,5 +204,5 @@ def _endpoint(address: str | None) -> Endpoint | None:
     try:
         return parse_endpoint(address)
     except InvalidEndpointError as error:
-        _logger.debug("in the partition table: %s", error)
+        _logger.debug("invalid address in the partition table: %s", error)
         return None

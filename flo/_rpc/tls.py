@@ -11,10 +11,10 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
 USE_TLS = "connect with flos:// or tls=True (--tls)"
-_USE_NO_TLS = "connect without flos:// and tls (--tls), or give the node [tls] settings"
+_USE_NO_TLS = "connect without flos:// and tls (--tls), or configure [tls] on the node"
 _CLIENT_CERTIFICATE = (
-    "if the node has client_ca, give a certificate of that authority (--tls-cert and --tls-key,"
-    " or load_cert_chain of an ssl.SSLContext)"
+    "if the node has client_ca, pass a client certificate signed by that CA (--tls-cert and "
+    "--tls-key, or load_cert_chain of an ssl.SSLContext)"
 )
 _WRONG_NAME = (62, 64)
 """OpenSSL's codes for a certificate of another host name or IP address."""
@@ -35,8 +35,8 @@ def context_of(tls: object, *, is_asked_for: bool) -> "SSLContext | None":
         return ssl.create_default_context()
     if not isinstance(tls, ssl.SSLContext):
         raise ValidationError(
-            f"tls: give True or an ssl.SSLContext, not a {type(tls).__name__}; for an authority of"
-            " your own, ssl.create_default_context(cafile=...)"
+            f"tls: expected True or an ssl.SSLContext, not a {type(tls).__name__}; for a private "
+            "CA, use ssl.create_default_context(cafile=...)"
         )
     if tls.protocol == ssl.PROTOCOL_TLS_SERVER:
         raise ValidationError("tls is a context for servers: use ssl.create_default_context()")
@@ -62,19 +62,24 @@ def _handshake_problem(error: OSError) -> str | None:
     import ssl
 
     if isinstance(error, ssl.SSLCertVerificationError):
-        remedy = "name its authority with --tls-ca, or tls=ssl.create_default_context(cafile=...)"
+        remedy = "specify its CA with --tls-ca, or tls=ssl.create_default_context(cafile=...)"
         if error.verify_code in _WRONG_NAME:
-            remedy = "connect by a name that the certificate has, or add this one to it"
+            remedy = (
+                "connect with a host name that the certificate lists, or add this host name to it"
+            )
         elif error.verify_code in _OUT_OF_DATE:
-            remedy = "renew it, or check this machine's clock"
+            remedy = "renew the certificate, or check this machine's clock"
         why = error.verify_message.rstrip(".")
         return f"the node's certificate is not trusted: {why}; {remedy}"
     if isinstance(error, ConnectionResetError | ssl.SSLEOFError):
-        return f"it ended the TLS handshake: if it has no TLS, {_USE_NO_TLS}; {_CLIENT_CERTIFICATE}"
+        return (
+            f"the node ended the TLS handshake: if it has no TLS, {_USE_NO_TLS}; "
+            f"{_CLIENT_CERTIFICATE}"
+        )
     if not isinstance(error, ssl.SSLError):
         return None
     if error.reason in _NO_TLS:
-        return f"it does not speak TLS: {_USE_NO_TLS}"
+        return f"the node does not speak TLS: {_USE_NO_TLS}"
     return f"the TLS handshake failed: {error.reason or error}; {_CLIENT_CERTIFICATE}"
 
 

@@ -55,8 +55,8 @@ def name_problem(name: str) -> str | None:
     if _NAME.fullmatch(name):
         return None
     return (
-        f"{name[:80]!r} is no name for a key: use up to 64 letters, digits, dots, dashes and"
-        " underscores, and begin with a letter or digit"
+        f"{name[:80]!r} is not a valid API key name: use up to 64 letters, digits, dots, dashes "
+        "and underscores, and begin with a letter or digit"
     )
 
 

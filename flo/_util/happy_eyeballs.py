@@ -107,7 +107,7 @@ async def _first(found: list[_Found]) -> socket.socket:
         for task in trying:
             task.add_done_callback(_close)
             task.cancel()
-    raise failed or OSError("the name has no address")
+    raise failed or OSError("the host name does not resolve to any address")
 
 
 async def _connect(to: _Found) -> socket.socket:

@@ -8,8 +8,8 @@ def checked_origin(origin: str) -> str:
     scheme, _, authority = origin.lower().removesuffix("/").partition("://")
     if scheme not in _DEFAULT_PORTS or not _is_plain(authority, ":[]"):
         raise ValueError(
-            f"{origin!r} is no origin: give scheme, host and port without a path or a wildcard, as"
-            ' "http://localhost:5173"'
+            f"{origin!r} is not a valid origin: pass scheme, host and port without a path or a "
+            'wildcard, such as "http://localhost:5173"'
         )
     return f"{scheme}://{authority.removesuffix(_DEFAULT_PORTS[scheme])}"
 
@@ -18,7 +18,8 @@ def checked_host(host: str) -> str:
     """The name as it is compared. Raises ValueError."""
     if not is_host_name(host):
         raise ValueError(
-            f'{host!r} is no host name: give it without scheme, port or wildcard, as "flo.example"'
+            f"{host!r} is not a valid host name: write it without scheme, port or wildcard, such "
+            'as "flo.example"'
         )
     return host.lower().removesuffix(".")
 

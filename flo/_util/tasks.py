@@ -32,7 +32,7 @@ class TaskOwner:
 
     def spawn(self, work: Coroutine[None, None, None], name: str) -> asyncio.Task[None]:
         """Starts a task that `close` cancels if it still runs then."""
-        assert self._group is not None, "tasks are spawned between start and close"
+        assert self._group is not None, "tasks can only be spawned between start and close"
         return self._group.create_task(work, name=name)
 
     async def close(self) -> None:

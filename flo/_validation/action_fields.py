@@ -27,7 +27,7 @@ def name_of(name: str, what: str = "action name") -> bytes:
 
 def names_of(names: Sequence[str], least: int) -> tuple[bytes, ...]:
     if isinstance(names, str):
-        raise ValidationError(f"task_types: give a list, as [{names!r}]")
+        raise ValidationError(f"task_types: expected a list, such as [{names!r}]")
     within("number of task_types", len(names), least, TAKE_MAX)
     return tuple(map(name_of, names))
 

@@ -15,7 +15,7 @@ _T = TypeVar("_T")
 def items_of(items: Iterable[_T]) -> Iterable[_T]:
     """Refuses a single payload, which would be one item for each letter or key."""
     if isinstance(items, str | bytes | bytearray | memoryview | dict):
-        raise ValidationError("items: give a list, with a payload for each")
+        raise ValidationError("items: expected a list of payloads")
     return items
 
 

@@ -26,7 +26,7 @@ def options_of(given: object, kind: type[_O]) -> _O:
     if given is None:
         return kind()
     if not isinstance(given, kind):
-        raise ValidationError(f"options: give {kind.__name__}(...), not {given!r}")
+        raise ValidationError(f"options: expected {kind.__name__}(...), not {given!r}")
     check_types(given)
     return given
 
@@ -34,13 +34,13 @@ def options_of(given: object, kind: type[_O]) -> _O:
 def whole(name: str, number: object) -> None:
     """Refuses what is no int, such as the float of a division."""
     if not hasattr(number, "__index__"):
-        raise ValidationError(f"{name} of {number!r}: give an int")
+        raise ValidationError(f"{name} of {number!r}: expected an int")
 
 
 def within(name: str, number: int, least: int, most: int) -> int:
     whole(name, number)
     if not least <= number <= most:
-        raise ValidationError(f"{name} of {number}: {least} to {most}")
+        raise ValidationError(f"{name} of {number}: must be {least} to {most}")
     return number
 
 
@@ -85,7 +85,9 @@ def _units_of(name: str, duration: Duration, unit: str) -> int:
 
 def _no_duration(name: str, given: object, unit: str) -> ValidationError:
     units = {"ms": "milliseconds", "s": "seconds"}[unit]
-    return ValidationError(f'{name} of {given!r}: give {units}, a timedelta or text such as "5m"')
+    return ValidationError(
+        f'{name} of {given!r}: expected {units}, a timedelta or text such as "5m"'
+    )
 
 
 def lease_ms_of(name: str, lease_ms: Duration | None) -> int | None:
@@ -104,7 +106,9 @@ def retries_of(retry_ms: Duration | None, retry_max_ms: Duration | None) -> Retr
     if most_ms is None:
         most_ms = max(usual.max_ms, given_ms)
     if most_ms < given_ms:
-        raise ValidationError(f"retry_max_ms of {most_ms}: it is less than retry_ms of {given_ms}")
+        raise ValidationError(
+            f"retry_max_ms of {most_ms}: it must not be less than retry_ms of {given_ms}"
+        )
     return Retries(given_ms, most_ms)
 
 
@@ -118,16 +122,16 @@ def limit_of(limit: int) -> int:
 
 def seqs_of(seqs: Sequence[int]) -> tuple[int, ...]:
     if isinstance(seqs, int):
-        raise ValidationError(f"sequences: give a list, as [{seqs}]")
+        raise ValidationError(f"sequences: expected a list, such as [{seqs}]")
     try:
         found = tuple(seqs)
     except TypeError:
-        raise ValidationError("sequences: give a list, as [message.seq]") from None
+        raise ValidationError("sequences: expected a list, such as [message.seq]") from None
     within("number of sequences", len(found), 0, QUEUE_SEQUENCES_MAX)
     for each in found:
         if not hasattr(each, "__index__"):
             kind = type(each).__name__
-            raise ValidationError(f"sequences: give numbers, as message.seq, not a {kind}")
+            raise ValidationError(f"sequences: expected numbers, such as message.seq, not a {kind}")
     return found
 
 
@@ -139,5 +143,5 @@ def block_ms_of(block_ms: Duration | None, name: str = "block_ms") -> int:
     if ms < 0:
         raise ValidationError(f"{name} of {ms}: it must not be negative")
     if ms > WAIT_MS_MAX:
-        raise BlockTooLongError(f"{name} of {ms}: at most {WAIT_MS_MAX}")
+        raise BlockTooLongError(f"{name} of {ms}: at most {WAIT_MS_MAX} allowed")
     return ms

@@ -101,8 +101,8 @@ def plain_rules(lines: str, timezone: str | None = None) -> tuple[str, str]:
         zone = _ZONE.match(line)
         if zone and timezone not in (None, zone["name"]):
             raise ValidationError(
-                f"cron rule {line.strip()!r:.80} names another zone than {timezone!r:.80}: a"
-                " schedule has one timezone, so give it once, before the first rule"
+                f"cron rule {line.strip()!r:.80} names a timezone other than {timezone!r:.80}: a "
+                "schedule has one timezone, so specify it once, before the first rule"
             )
         if timezone is None:
             timezone = zone["name"] if zone else "UTC"
@@ -131,9 +131,9 @@ def warn_of_long_steps(rules: str) -> None:
                 term = term_of(text, field)
                 if term is not None and _is_beyond(term, field):
                     _logger.warning(
-                        "cron rule %r: the step of %r is beyond its range, so it means only %s %d."
-                        " Steps start again with each range: write the values that you mean, or"
-                        " use an interval such as every='90m'",
+                        "cron rule %r: the step of %r exceeds the field's range, so it matches "
+                        "only %s %d. Steps do not carry over: list the values that you mean, or "
+                        "use an interval such as every='90m'",
                         *(rule.strip(), text, field.name, term.span[0]),
                     )
 

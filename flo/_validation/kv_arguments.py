@@ -15,7 +15,7 @@ def put_with(namespace: bytes, key: bytes, value: bytes, options: PutOptions) ->
     ttl_ms = None if options.ttl_ms is None else ttl_of(options.ttl_ms)
     # Otherwise a mistyped condition, such as "if_absent", would be no condition at all.
     if options.condition not in _CONDITIONS:
-        raise ValidationError(f"condition of {options.condition!r}: give a Condition")
+        raise ValidationError(f"invalid condition {options.condition!r}: expected a Condition")
     return KvPut(
         namespace,
         key,
@@ -31,7 +31,7 @@ def ttl_of(ttl_ms: Duration) -> int:
     """Checks a time to live."""
     ms = ms_of("ttl_ms", ttl_ms)
     if not 0 <= ms <= TTL_MS_MAX:
-        raise ValidationError(f"ttl_ms of {ms}: 0 to {TTL_MS_MAX}")
+        raise ValidationError(f"ttl_ms of {ms}: must be 0 to {TTL_MS_MAX}")
     return ms
 
 
@@ -39,7 +39,7 @@ def cas_of(version: int | None) -> int | None:
     """Checks the version that a key must have."""
     if version is not None and not 0 <= version < 1 << 64:
         raise ValidationError(
-            f"cas_version of {version}: give the version that a get or a write returned, or 0"
+            f"cas_version of {version}: expected the version that a get or a write returned, or 0"
         )
     return version
 
@@ -48,7 +48,7 @@ def delta_of(delta: int) -> int:
     """Checks the amount to add to a counter."""
     whole("delta", delta)
     if not -(1 << 63) <= delta < 1 << 63:
-        raise ValidationError(f"delta of {delta}: it must fit 64 bits")
+        raise ValidationError(f"delta of {delta}: it must fit in 64 bits")
     return delta
 
 

@@ -11,7 +11,7 @@ def encode_namespace(namespace: str) -> bytes:
     encoded = encode_text(namespace, "namespace")
     if len(encoded) > NAMESPACE_BYTES_MAX:
         raise NamespaceTooLargeError(
-            f"namespace of {len(encoded)} bytes: at most {NAMESPACE_BYTES_MAX}"
+            f"namespace of {len(encoded)} bytes: at most {NAMESPACE_BYTES_MAX} allowed"
         )
     if b"\x00" in encoded:
         raise ValidationError("namespace contains a NUL byte")
@@ -25,7 +25,7 @@ def encode_text(text: str, what: str) -> bytes:
     except UnicodeEncodeError as error:
         raise _no_text(what, text, error) from error
     except AttributeError:
-        raise ValidationError(f"{what} of {text!r}: give a str") from None
+        raise ValidationError(f"{what} of {text!r}: expected a str") from None
 
 
 def encode_key(namespace: bytes, key: str | bytes, what: str = "key") -> bytes:
@@ -50,10 +50,12 @@ def encode_prefix(namespace: bytes, prefix: str | bytes, what: str = "key") -> b
     except UnicodeEncodeError as error:
         raise _no_text(what, cast(str, prefix), error) from error
     if not isinstance(encoded, bytes | bytearray):
-        raise ValidationError(f"{what} of {prefix!r}: give a str")
+        raise ValidationError(f"{what} of {prefix!r}: expected a str")
     if len(encoded) + len(namespace) > KEY_WITH_NAMESPACE_BYTES_MAX:
         most = KEY_WITH_NAMESPACE_BYTES_MAX - len(namespace)
-        raise KeyTooLargeError(f"{what} of {len(encoded)} bytes: at most {most} in this namespace")
+        raise KeyTooLargeError(
+            f"{what} of {len(encoded)} bytes: at most {most} allowed in this namespace"
+        )
     if 0 in encoded:
         raise ValidationError(f"{what} contains a NUL byte")
     return encoded
@@ -65,4 +67,4 @@ def decode_key(key: bytes) -> str:
 
 
 def _no_text(what: str, text: str, error: UnicodeEncodeError) -> ValidationError:
-    return ValidationError(f"{what} {text!r} is no valid text: {error.reason}")
+    return ValidationError(f"{what} {text!r} is not valid text: {error.reason}")

@@ -23,7 +23,7 @@ _SHOWN: dict[type, str] = {
     bool: "True or False",
     str: "a str",
     bytes: "bytes",
-    StreamID: "a StreamID, as record.id or StreamID.parse('1700000000000-0')",
+    StreamID: "a StreamID, such as record.id or StreamID.parse('1700000000000-0')",
 }
 
 _Kinds: TypeAlias = tuple[type, ...]
@@ -43,7 +43,7 @@ def check_types(options: object) -> None:
         value = getattr(options, name)
         if type(value) not in exact and not any(_takes(kind, value) for kind in kinds):
             wanted = " or ".join(_SHOWN.get(kind, f"a {kind.__name__}") for kind in kinds)
-            raise ValidationError(f"{name} of {value!r}: give {wanted}")
+            raise ValidationError(f"{name} of {value!r}: expected {wanted}")
 
 
 @cache

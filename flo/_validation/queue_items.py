@@ -20,12 +20,16 @@ def item_of(item: QueueItem) -> wire.QueueItem:
     """Checks and converts one message."""
     whole("priority", item.priority)
     if not 0 <= item.priority <= 255:
-        raise ValidationError(f"priority of {item.priority}: 0 to 255, the lower the sooner")
+        raise ValidationError(
+            f"priority of {item.priority}: must be 0 to 255 (lower numbers are delivered first)"
+        )
     delay_ms = ms_within("delay_ms", item.delay_ms, 0, TTL_MS_MAX)
     key = item.dedup_key
     encoded = key if key is None or isinstance(key, bytes) else encode_text(key, "dedup_key")
     if encoded is not None and len(encoded) > _DEDUP_KEY_BYTES_MAX:
-        raise ValidationError(f"dedup_key of {len(encoded)} bytes: at most {_DEDUP_KEY_BYTES_MAX}")
+        raise ValidationError(
+            f"dedup_key of {len(encoded)} bytes: at most {_DEDUP_KEY_BYTES_MAX} allowed"
+        )
     return wire.QueueItem(payload_of(item.payload), item.priority, delay_ms, encoded or None)
 
 

@@ -105,11 +105,11 @@ def place_of(place: StreamID) -> StreamId:
 def ids_of(ids: Iterable[StreamID]) -> tuple[StreamID, ...]:
     """Checks a list of ids."""
     if isinstance(ids, StreamID | str):
-        raise ValidationError(f"ids: give a list, as [{ids}]")
+        raise ValidationError(f"ids: expected a list, such as [{ids}]")
     try:
         found = tuple(ids)
     except TypeError:
-        raise ValidationError("ids: give a list, as [record.id]") from None
+        raise ValidationError("ids: expected a list, such as [record.id]") from None
     within("number of ids", len(found), 0, GROUP_IDS_MAX)
     for each in found:
         if not isinstance(each, StreamID):
@@ -119,8 +119,12 @@ def ids_of(ids: Iterable[StreamID]) -> tuple[StreamID, ...]:
 
 def _no_id(given: object) -> ValidationError:
     if isinstance(given, str):
-        return ValidationError(f"id of {given!r}: give StreamID.parse({given!r})")
-    return ValidationError(f"id: give a StreamID, as record.id, not a {type(given).__name__}")
+        return ValidationError(
+            f"id of {given!r}: convert the string with StreamID.parse({given!r})"
+        )
+    return ValidationError(
+        f"id: expected a StreamID, such as record.id, not a {type(given).__name__}"
+    )
 
 
 def wire_ids(ids: Iterable[StreamID]) -> tuple[StreamId, ...]:

@@ -138,7 +138,7 @@ class ActionWorkerLoop:
             try:
                 await self._beat()
             except FloError as error:
-                _logger.warning("worker %r: no heartbeat: %s", self._config.worker_id, error)
+                _logger.warning("worker %r: heartbeat failed: %s", self._config.worker_id, error)
 
     def _handled(self, handling: "asyncio.Task[None]") -> None:
         self._running.discard(handling)
@@ -150,7 +150,7 @@ class ActionWorkerLoop:
         try:
             await insist(report, gives_up=lambda: self._is_stopping)
         except FloError as error:
-            _logger.warning("%s: the report was not accepted: %s", attempt, error)
+            _logger.warning("%s: the cluster did not accept the result: %s", attempt, error)
 
 
 class _Attempt:
@@ -199,7 +199,7 @@ class _Attempt:
         if error is None:
             return _result_of(result)
         if isinstance(error, NotAsyncError):
-            raise NonRetryableError("the handler is no async function: write `async def`")
+            raise NonRetryableError("the handler is not an async function: write `async def`")
         if is_late and isinstance(error, TimeoutError):
             self._context.cancelled = True
             raise NonRetryableError(too_long(limit_s))

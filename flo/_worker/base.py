@@ -76,7 +76,7 @@ class BaseWorker:
             await working
         """
         if not self._ended.is_set():
-            raise RuntimeError("the worker runs already")
+            raise RuntimeError("the worker is already running")
         self._ended.clear()
         try:
             if not self._stopping:

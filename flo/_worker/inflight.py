@@ -192,7 +192,7 @@ class Consumer:
             async with asyncio.timeout(within_s):
                 await self.source.leave(self.hands)
         except (FloError, TimeoutError) as error:
-            _logger.warning("%s: could not leave: %s", self.name, error)
+            _logger.warning("%s: could not leave the consumer group: %s", self.name, error)
 
     def _receive(self, taken: FetchedDelivery) -> None:
         key = taken.key
@@ -237,7 +237,12 @@ class Consumer:
         result = filed.result()
         if isinstance(result, FloError):
             for hand in hands:
-                _logger.error("%s: %s will come again: %s", self.name, hand, result)
+                _logger.error(
+                    "%s: %s will be redelivered, because reporting its outcome failed: %s",
+                    self.name,
+                    hand,
+                    result,
+                )
             return
         for hand in hands:
             if hand.key in result and hand.outcome is not Outcome.UNSEEN:

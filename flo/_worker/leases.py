@@ -109,7 +109,11 @@ class Leases:
                 self._due.update(renewals)
                 failures += 1
                 pause_s = PAUSES.pause_s(failures)
-                _logger.warning("the next report in %.2f s: %s", pause_s, error)
+                _logger.warning(
+                    "could not send acknowledgements or lease renewals, retrying in %.2f s: %s",
+                    pause_s,
+                    error,
+                )
                 await asyncio.sleep(pause_s)
         finally:
             self._sender = None

@@ -109,13 +109,15 @@ class WorkerLoop:
                 continue
             except FloError as error:
                 if not error.retryable:
-                    _logger.error("%s: stopped working: %s", line.name, error)
+                    _logger.error("%s: stopped working after an error: %s", line.name, error)
                     self._failure = self._failure or error
                     break
                 has_begun = False
                 failures += 1
                 pause_s = PAUSES.pause_s(failures)
-                _logger.warning("%s: the next try in %.2f s: %s", line.name, pause_s, error)
+                _logger.warning(
+                    "%s: fetch failed, retrying in %.2f s: %s", line.name, pause_s, error
+                )
             await asyncio.sleep(pause_s)
         self.stop()
 
@@ -201,10 +203,10 @@ class WorkerLoop:
         """Ends the worker: with each message it would do the work, and then fail."""
         name = getattr(self._handler, "__qualname__", repr(self._handler))
         self._misuse = ValidationError(
-            f"the handler {name} is no async function: begin it with `async def`, and call blocking"
-            " code in it with `await asyncio.to_thread(...)`"
+            f"the handler {name} is not an async function: begin it with `async def`, and call "
+            "blocking code in it with `await asyncio.to_thread(...)`"
         )
-        _logger.error("%s: stopped working: %s", line.name, self._misuse)
+        _logger.error("%s: stopped working after an error: %s", line.name, self._misuse)
         self._failure = self._failure or self._misuse
         self.stop()
         return self._misuse

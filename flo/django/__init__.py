@@ -51,7 +51,7 @@ def start_on_commit(
         ValidationError: An argument is invalid. Unless caught, this rolls the transaction back.
     """
     if not isinstance(client, FloClient):
-        raise ValidationError(f"client of {client!r:.80}: give a flo.sync.FloClient")
+        raise ValidationError(f"invalid client {client!r:.80}: expected a flo.sync.FloClient")
     options: dict[str, Any] = {"key": key, "delay": delay, "priority": priority, "labels": labels}
     gateway = client._wrapped.runs._gateway
     body = client._runner.call(partial(gateway.new_start, function, value, **options))

@@ -59,7 +59,8 @@ class FloBackend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         known = ("app", "client", *_JOB_OPTIONS)
         if unknown := [name for name in self.options if name not in known]:
             raise ImproperlyConfigured(
-                f"TASKS[{alias!r}] has the option {unknown[0]!r}: give only {', '.join(known)}"
+                f"TASKS[{alias!r}] has the unknown option {unknown[0]!r}: valid options are "
+                f"{', '.join(known)}"
             )
 
     def validate_task(self, task: Any) -> None:
@@ -120,8 +121,8 @@ class FloBackend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         if not isinstance(found, kind):
             wanted = "flo.App" if kind is App else "flo.sync.FloClient"
             raise ImproperlyConfigured(
-                f"TASKS[{self.alias!r}]['OPTIONS'][{option!r}] is {path!r}: give the dotted path"
-                f" of a {wanted}, such as 'mysite.background.{option}'"
+                f"TASKS[{self.alias!r}]['OPTIONS'][{option!r}] is {path!r}: pass the dotted path "
+                f"of a {wanted}, such as 'mysite.background.{option}'"
             )
         return found
 

@@ -68,5 +68,5 @@ NEWEST = max(_EDITIONS)
 def edition_of(number: object) -> Edition:
     """Raises ValidationError."""
     if type(number) is not int or number not in _EDITIONS:
-        raise ValidationError(f"edition of {number!r}: give 1 or {NEWEST}")
+        raise ValidationError(f"invalid edition {number!r}: expected 1 or {NEWEST}")
     return _EDITIONS[number]

@@ -43,8 +43,9 @@ _WRAPPERS = (Union, UnionType, Annotated, Required, NotRequired)
 def checked_middleware(middleware: _T) -> _T:
     if not _takes(middleware, 1) or _is_async_code(middleware):
         raise ValidationError(
-            f"middleware of {middleware!r:.80}: give a callable that takes a flo.Call and returns a"
-            " context manager for `with`, such as a `def` with @contextlib.contextmanager"
+            f"invalid middleware {middleware!r:.80}: expected a callable that takes a flo.Call "
+            "and returns a context manager for `with`, such as a `def` with "
+            "@contextlib.contextmanager"
         )
     return middleware
 
@@ -52,8 +53,8 @@ def checked_middleware(middleware: _T) -> _T:
 def checked_lifespan(lifespan: _T) -> _T:
     if lifespan is not None and (not _takes(lifespan, 0) or inspect.iscoroutinefunction(lifespan)):
         raise ValidationError(
-            f"lifespan of {lifespan!r:.80}: give a callable without parameters that returns a"
-            " context manager, such as a function with @contextlib.asynccontextmanager"
+            f"invalid lifespan {lifespan!r:.80}: expected a callable without parameters that "
+            "returns a context manager, such as a function with @contextlib.asynccontextmanager"
         )
     return lifespan
 
@@ -100,7 +101,7 @@ def patterns_of(on: str | Iterable[str] | None) -> tuple[str, ...]:
         return ()
     names = [on] if isinstance(on, str) or not isinstance(on, Iterable) else list(on)
     if not 1 <= len(names) <= PATTERNS_MAX:
-        raise ValidationError(f"on with {len(names)} events: 1 to {PATTERNS_MAX}")
+        raise ValidationError(f"on= lists {len(names)} events: 1 to {PATTERNS_MAX} are allowed")
     return tuple(sorted({event_name(each, is_pattern=True) for each in names}))
 
 
@@ -122,8 +123,8 @@ def rules_of(
     )
     if rules.key and not rules.has_lanes:
         raise ValidationError(
-            "key= is the field by which concurrency, debounce and throttle count: give one of them."
-            " An idempotency key is an option of start and emit"
+            "key= groups runs for concurrency, debounce or throttle: set one of those too. An "
+            "idempotency key is an option of start and emit"
         )
     return rules
 
@@ -132,7 +133,9 @@ def _debounce_ms(debounce: Debounce) -> tuple[int, int]:
     if not isinstance(debounce, tuple):
         return span_ms("debounce", debounce, 1), 0
     if len(debounce) != 2:
-        raise ValidationError(f"debounce of {debounce!r}: give the quiet time and the longest wait")
+        raise ValidationError(
+            f"debounce of {debounce!r}: expected a pair of durations (quiet period, maximum wait)"
+        )
     quiet_ms = span_ms("debounce", debounce[0], 1)
     return quiet_ms, span_ms("longest wait of debounce", debounce[1], quiet_ms)
 
@@ -140,12 +143,12 @@ def _debounce_ms(debounce: Debounce) -> tuple[int, int]:
 def _throttle_ms(throttle: object) -> int:
     if not isinstance(throttle, tuple) or len(throttle) != 2:
         raise ValidationError(
-            f'throttle of {throttle!r}: give a number of runs and a period, such as (10, "1m")'
+            f'throttle of {throttle!r}: expected a number of runs and a period, such as (10, "1m")'
         )
     count = within("runs of throttle", throttle[0], 1, U32_MAX)
     period_ms = span_ms("period of throttle", throttle[1], 1)
     if count > period_ms:
-        raise ValidationError(f"throttle of {throttle!r}: at most 1,000 runs a second")
+        raise ValidationError(f"throttle of {throttle!r}: at most 1,000 runs a second are allowed")
     return -(-period_ms // count)
 
 
@@ -157,8 +160,9 @@ def _cancellers(given: object) -> tuple[CancelOn, ...]:
     # A tuple could be two events, or an event and its field.
     if not isinstance(given, Mapping) or not 1 <= len(given) <= CANCEL_ON_MAX:
         raise ValidationError(
-            f"cancel_on of {given!r:.80}: give an event, a list of up to {CANCEL_ON_MAX}, or a dict"
-            ' with the field that must match, such as {"order.cancelled": "id"}'
+            f"invalid cancel_on {given!r:.80}: expected an event, a list of up to "
+            f"{CANCEL_ON_MAX}, or a dict with the field that must match, such as "
+            f'{{"order.cancelled": "id"}}'
         )
     return tuple(
         CancelOn(event_name(name).encode(), b"" if path is None else path_of("cancel_on", path))
@@ -189,7 +193,11 @@ def _lack(annotation: object, names: list[str]) -> str | None:
         fields = None
     if not names:
         is_value = fields is None and kind not in (*_SEVERAL, dict, abc.Mapping, NoneType)
-        return None if is_value else f"that is a {kind.__name__}: name text or a number"
+        return (
+            None
+            if is_value
+            else f"that field is a {kind.__name__}: choose a string or number field"
+        )
     if fields is None:
         has_none = kind in (*_SEVERAL, str, int, float, bool, NoneType)
         return f"{kind.__name__} has no fields: use a dataclass or a dict" if has_none else None

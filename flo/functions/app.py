@@ -118,17 +118,19 @@ class Function(Generic[In, Out]):
         layers = (code, inspect.unwrap(code)) if self._has_context else (code,)
         self._is_async = any(map(inspect.iscoroutinefunction, layers))
         if secrets and not self._has_context:
-            raise ValidationError(f"{name} declares secrets: give it `ctx: Context` to read them")
+            raise ValidationError(
+                f"{name} declares secrets: add a `ctx: Context` parameter to read them"
+            )
         if spread and rules.has_lanes:
             raise ValidationError(
-                f"{name} is spread, so no partition sees all its runs: leave out spread, or"
-                " concurrency, debounce and throttle"
+                f"{name} is spread over partitions, so limits across its runs cannot be enforced: "
+                "remove either spread, or concurrency, debounce and throttle"
             )
         if schedule is not None:
             check_name(self._encoded_name)
             if self._needs_input:
                 raise ValidationError(
-                    f"{name} needs an input, and every= gives none: give its parameter a default"
+                    f"{name} needs an input, and every= passes none: add a default to its parameter"
                 )
 
     def __call__(self, *args: object, **keywords: object) -> Any:
@@ -287,7 +289,7 @@ class _Decorator(Protocol):
 
 def _schedule(every: Duration | None, timezone: str | None) -> Schedule | None:
     if every is None and timezone is not None:
-        raise ValidationError("timezone= belongs to a cron rule: give one as every=")
+        raise ValidationError("timezone= requires a cron rule: pass one as every=")
     return None if every is None else schedule_of(every, timezone)
 
 
@@ -339,7 +341,7 @@ class App:
         self._functions: dict[str, Function[Any, Any]] = {}
         self._projections: dict[str, Projection[Any]] = {}
         if not isinstance(middleware, Iterable):
-            raise ValidationError(f"middleware of {middleware!r:.80}: give a list")
+            raise ValidationError(f"invalid middleware {middleware!r:.80}: expected a list")
         self._middleware = [checked_middleware(each) for each in middleware]
         self._lifespan = checked_lifespan(lifespan)
 
@@ -421,7 +423,7 @@ class App:
             made = make(code, getattr(code, "__name__", "") if name is None else name)
             if self._projections.setdefault(made.name, made) is not made:
                 raise ValidationError(
-                    f"the app has two projections {made.name!r}: give one a name="
+                    f"the app has two projections {made.name!r}: rename one with name="
                 )
             return made
 
@@ -556,10 +558,12 @@ class App:
         code: Callable[..., object],
     ) -> Function[Any, Any]:
         if not callable(code):
-            raise ValidationError(f"{code!r} is no function: give a name as name={code!r}")
+            raise ValidationError(f"{code!r} is not a function: to set a name, pass name={code!r}")
         function = make(code, getattr(code, "__name__", "") if name is None else name)
         if function.name in self._functions:
-            raise ValidationError(f"the app has two functions {function.name!r}: give one a name=")
+            raise ValidationError(
+                f"the app has two functions {function.name!r}: rename one with name="
+            )
         if on_failure is not None:
             function._on_failure = self._add_handler(function, on_failure)
         self._functions[function.name] = function
@@ -570,7 +574,7 @@ class App:
         code = given if own is None else own._code
         if not callable(code) or _parameters_of(code, name)[1] is None:
             raise ValidationError(
-                f"on_failure of {given!r:.80}: give a function that takes a flo.Failure"
+                f"invalid on_failure {given!r:.80}: expected a function that takes a flo.Failure"
             )
         handler = self.function(name=name, secrets=own._secrets if own else ())(code)
         handler._input = codec_of(Failure)

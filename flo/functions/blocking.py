@@ -168,7 +168,9 @@ class Context:
                 return ctx.first(lambda: ctx.receive("answer", str), lambda: ctx.sleep("1h"))
         """
         if not rivals or not all(map(callable, rivals)):
-            raise ValidationError("first needs functions: ctx.first(lambda: ctx.sleep(1), other)")
+            raise ValidationError(
+                "ctx.first needs functions, for example ctx.first(lambda: ctx.sleep(1), other)"
+            )
         replay = self._wrapped._replay
         return self._wait(lambda: self._wrapped.first(*(in_thread(replay, one) for one in rivals)))
 

@@ -279,10 +279,12 @@ class Context:
         """
         within("limit", limit, 1, WAITS_MAX)
         if isinstance(values, set | frozenset):
-            raise ValidationError("a set has another order on each worker: give sorted(values)")
+            raise ValidationError("a set has a different order on each worker: pass sorted(values)")
         found = list(islice(values, STEPS_MAX + 1))
         if len(found) > STEPS_MAX:
-            raise ValidationError(f"a map of more than {STEPS_MAX} values: map batches of them")
+            raise ValidationError(
+                f"ctx.map received more than {STEPS_MAX} values: group them into batches"
+            )
         place = self._place(StepKind.CALL, name_of_target(function).decode())
         ms = self._rules.timeout_ms
         saga.foresee(self._replay)
@@ -412,7 +414,9 @@ class Context:
         """
         given: object = when
         if not isinstance(given, datetime) or when.utcoffset() is None:
-            raise ValidationError(f"sleep_until of {when!r}: give a datetime with a time zone")
+            raise ValidationError(
+                f"invalid sleep_until {when!r}: expected a datetime with a time zone"
+            )
         place = self._place(StepKind.SLEEP, "sleep_until")
         return steps.sleep_until(self._replay, place, ceil(when.timestamp() * 1000))
 
@@ -547,7 +551,9 @@ class Context:
                 return await ctx.first(ctx.receive("answer", str), ctx.sleep("1h"))
         """
         if not rivals or not all(map(isawaitable, rivals)):
-            raise ValidationError("first needs things to await: ctx.first(ctx.sleep(1), other())")
+            raise ValidationError(
+                "ctx.first needs awaitables, for example ctx.first(ctx.sleep(1), other())"
+            )
         return steps.first(self._replay, self._place(StepKind.VALUE, "first"), rivals)
 
     def checkpoint(self) -> _Later[None]:

@@ -86,8 +86,8 @@ class CurrentRun:
         state = self._scope.host.state
         if state is NOT_ENTERED:
             raise ValidationError(
-                "no lifespan is active: give App(lifespan=...), and let a web framework that has"
-                " the endpoint as a route run endpoint.lifespan"
+                "no lifespan is active: pass App(lifespan=...), and if a web framework mounts "
+                "the endpoint, have it run endpoint.lifespan"
             )
         return state
 

@@ -40,8 +40,8 @@ class FunctionEndpoint:
         check_url(url)
         if not (signing_key is None if unsigned else signing_key and isinstance(signing_key, str)):
             raise ValidationError(
-                "give either signing_key=, the text that `flo secret set IRONFLOW_SIGNING_KEY` has"
-                " stored, or unsigned=True to serve calls from anyone"
+                "pass either signing_key=, the value that `flo secret set IRONFLOW_SIGNING_KEY` "
+                "has stored, or unsigned=True to serve calls from anyone"
             )
         self._client = client
         self._app = app

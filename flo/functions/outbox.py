@@ -123,8 +123,8 @@ class UnsentMessages:
         count, size = len(self._letters) + 1, self._size + letter.size
         if count > ITEMS_MAX or size > ROOM_BYTES:
             raise ValidationError(
-                f"an outbox of {count} writes and {size} bytes: at most {ITEMS_MAX} writes and"
-                f" {ROOM_BYTES} bytes. Use several transactions"
+                f"an outbox of {count} writes and {size} bytes: at most {ITEMS_MAX} writes and "
+                f"{ROOM_BYTES} bytes are allowed. Use several transactions"
             )
         self._letters.append(letter)
         self._size = size
@@ -159,7 +159,9 @@ class KVOutbox(_OutboxSection):
         place = self._place(key, "key", options.namespace)
         post = put_with(*place, payload_of(value, "value"), options)
         if post.if_absent or post.if_present or post.cas is not None:
-            raise ValidationError("a put of an outbox has no answer, so it cannot have a condition")
+            raise ValidationError(
+                "a put in an outbox returns no result, so it cannot have a condition"
+            )
         self._add(letter_of(f"kv.put {text_of(post.key)}", post).of(value))
 
     def delete(self, key: str | bytes, *, namespace: str | None = None) -> None:

@@ -72,11 +72,13 @@ class Projection(Generic[State]):
 def _check_code(code: Callable[..., object], name: str, initial: object, key: object) -> None:
     if initial is not None and not callable(initial):
         raise ValidationError(
-            f"initial of {initial!r:.80}: give what makes the first state, such as dict or a class"
+            f"invalid initial {initial!r:.80}: expected a callable that creates the initial "
+            "state, such as dict or a class"
         )
     if key is not None and (initial is None or not isinstance(key, str)):
         raise ValidationError(
-            f'key of {key!r:.80}: give a field such as "customer.id", and initial= for its states'
+            f'invalid key {key!r:.80}: expected a field such as "customer.id", and initial= for '
+            "its states"
         )
     if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
         raise ValidationError(f"{name} is a generator: a projection handles one event in a call")

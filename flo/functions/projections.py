@@ -64,12 +64,12 @@ class ProjectionOperations:
             print(await client.projections.get(orders))  # 0
         """
         if not isinstance(key, str | int | None):
-            raise ValidationError(f"key of {key!r:.80}: give text or a whole number")
+            raise ValidationError(f"invalid key {key!r:.80}: expected text or a whole number")
         core, name = Projections(self._gateway), _name_of(projection)
         text = GLOBAL if key is None else key_of(key)
         stored = _managed(await core.get(name))
         if key is not None and not stored.definition.key:
-            raise ValidationError(f"the projection {name!r} has one state: give no key")
+            raise ValidationError(f"the projection {name!r} has a single state: omit the key")
         if wait_ms := span_ms("wait", wait):
             stored = await _fresh(core, stored, text, wait_ms)
         state = await core.state(stored, text)
@@ -204,8 +204,8 @@ def _name_of(projection: object) -> str:
         return projection.name
     if not isinstance(projection, str):
         raise ValidationError(
-            f"{getattr(projection, '__name__', projection)!r:.80} is no projection of an app:"
-            " decorate it with @app.projection, or give a projection's name"
+            f"{getattr(projection, '__name__', projection)!r:.80} is not a projection of an app: "
+            "decorate it with @app.projection, or pass a projection's name"
         )
     return projection
 
@@ -213,7 +213,7 @@ def _name_of(projection: object) -> str:
 def _managed(stored: StoredProjection) -> StoredProjection:
     name, _, mode, *_ = stored.definition
     if mode != MANAGED:
-        remedy = "query it with QuerySQLProjection" if mode == SQL else "give it initial="
+        remedy = "query it with QuerySQLProjection" if mode == SQL else "define it with initial="
         raise ValidationError(f"the projection {name!r} is {mode}, and has no state: {remedy}")
     return stored
 
@@ -232,12 +232,12 @@ async def _fresh(
     cause = (
         "is paused"
         if progress.is_paused
-        else f"stops at {progress.error}"
+        else f"is stuck at {progress.error}"
         if progress.error
         else cause
     )
     raise RequestTimeoutError(
-        f"after {wait_ms / 1000:g} s the projection {name!r} still lacks events: it {cause}"
+        f"after {wait_ms / 1000:g} s the projection {name!r} has not caught up: it {cause}"
     )
 
 

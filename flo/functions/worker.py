@@ -23,7 +23,7 @@ CONCURRENCY_MAX = 10_000
 
 def check_app(app: App) -> None:
     if not isinstance(app, App):
-        raise ValidationError(f"app of {app!r}: give a flo.App")
+        raise ValidationError(f"invalid app {app!r}: expected a flo.App")
     if not app.functions and not app.projections:
         raise ValidationError("the app has no functions: add one with @app.function")
     for function in app.functions.values():

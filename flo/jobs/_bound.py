@@ -177,8 +177,8 @@ class BoundJob(Generic[In, Out]):
     def _driver_for(self, method: str) -> Driver:
         if self._driver is None:
             raise FlowliStrategyError(
-                f"{self.job.name}.{method}() needs a driver: give define_jobs one, such as"
-                " driver=flo_driver(client)"
+                f"{self.job.name}.{method}() needs a driver: pass one to define_jobs, such as "
+                "driver=flo_driver(client)"
             )
         return self._driver
 
@@ -214,8 +214,8 @@ class BoundJob(Generic[In, Out]):
         bytes_max = RECORD_BYTES_MAX if isinstance(record, JobRecord) else SCHEDULE_BYTES_MAX
         if len(record.json) > bytes_max:
             message = (
-                f"the record has {len(record.json)} bytes: at most {bytes_max}. Store the"
-                " data elsewhere, and pass its key"
+                f"the record has {len(record.json)} bytes: at most {bytes_max} allowed. Store the "
+                "data elsewhere, and pass its key"
             )
             raise FlowliValidationError(what, [Issue(message)])
         return record

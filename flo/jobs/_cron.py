@@ -34,8 +34,8 @@ def flowli_rule(line: object) -> str:
         plain, _ = plain_rules(line, "UTC")
     except ValidationError:
         raise FlowliSchedulingError(
-            f"cron {line!r:.80}: the rules of jobs are in UTC. Convert the time, or use a function"
-            " with every= and timezone="
+            f"cron {line!r:.80}: job schedules are in UTC. Convert the time, or use a function "
+            "with every= and timezone="
         ) from None
     rule = ALIASES.get(plain.strip().lower(), plain)
     texts = rule.split()
@@ -88,8 +88,8 @@ def _parse(rule: object) -> list[set[int]]:
 
 def _not_a_rule(given: object) -> FlowliSchedulingError:
     return FlowliSchedulingError(
-        f"cron {given!r:.80}: give five fields (minute, hour, day of month, month, day of week)"
-        f" in at most {RULE_LENGTH_MAX} characters, such as '0 3 * * *'"
+        f"cron {given!r:.80}: expected five fields (minute, hour, day of month, month, day of "
+        f"week) in at most {RULE_LENGTH_MAX} characters, such as '0 3 * * *'"
     )
 
 
@@ -102,13 +102,15 @@ def _values(text: str, field: Field) -> set[int]:
         where = f"{member!r} as the {name} of a cron rule"
         found = _MEMBER.fullmatch(member)
         if found is None:
-            raise FlowliSchedulingError(f"{where}: give * alone, or a list of n, a-b and */n")
+            raise FlowliSchedulingError(f"{where}: expected * alone, or a list of n, a-b and */n")
         first = int(found["first"] or least)
         last = int(found["last"] or found["first"] or most)
         step = int(found["step"] or 1)
         if step == 0:
-            raise FlowliSchedulingError(f"{where}: a step is at least 1")
+            raise FlowliSchedulingError(f"{where}: the step must be at least 1")
         if not least <= first <= last <= most:
-            raise FlowliSchedulingError(f"{where}: {least} to {most}, the lower number first")
+            raise FlowliSchedulingError(
+                f"{where}: values must be {least} to {most}, and ranges ascending"
+            )
         values.update(range(first, last + 1, step))
     return values

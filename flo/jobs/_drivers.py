@@ -170,7 +170,7 @@ class KeyDriver:
                 if error.retryable:
                     raise
                 # The server refuses its records, which must not hold up all other work.
-                _logger.error("the schedule %r made no job: %s", key, error)
+                _logger.error("the schedule %r could not create a job: %s", key, error)
         return made
 
     async def acquire_next_ready(self, now: int, lease_ms: int) -> AcquiredJob | None:
@@ -253,7 +253,7 @@ class KeyDriver:
                 if not error.retryable or monotonic() >= deadline:
                     raise
                 failures += 1
-                _logger.debug("the driver tries again: %s", error)
+                _logger.debug("the driver retries after an error: %s", error)
                 await pause(EAGER_PAUSES.pause_s(failures))
                 transaction = again or transaction
         raise FlowliDriverError(
@@ -279,7 +279,7 @@ def flo_driver(
     inner = getattr(client, "_wrapped", client)
     if not isinstance(inner, FloClient):
         raise FlowliDriverError(
-            f"client of type {type(client).__name__}: give a FloClient, or use redis_driver"
+            f"client of type {type(client).__name__}: expected a FloClient, or use redis_driver"
         )
     run = partial(run_on_flo, Gateway(inner._open_caller, namespace))
     if isinstance(client, FloClient):
@@ -301,8 +301,8 @@ def redis_driver(client: "redis.Redis | redis.asyncio.Redis", *, prefix: str = "
 
     if not isinstance(client, redis.Redis | redis.asyncio.Redis):
         raise FlowliDriverError(
-            f"client of type {type(client).__name__}: give a redis.Redis or redis.asyncio.Redis, or"
-            " use flo_driver"
+            f"client of type {type(client).__name__}: expected a redis.Redis or "
+            "redis.asyncio.Redis, or use flo_driver"
         )
 
     async def run(transaction: Transaction[_T]) -> _T:

@@ -59,7 +59,9 @@ class Inspector:
         """
         keys = self._driver.keys
         if state not in keys.of_state:
-            raise FlowliStrategyError(f"state {state!r}: give one of {', '.join(keys.of_state)}")
+            raise FlowliStrategyError(
+                f"state {state!r}: expected one of {', '.join(keys.of_state)}"
+            )
         return await self._many(
             JobRecord, keys.job, await self._page(keys.of_state[state], limit, offset)
         )

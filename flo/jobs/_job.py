@@ -37,8 +37,8 @@ class Job(Generic[In, Out, Needs]):
     def __init__(self, name: str, handler: Callable[..., Out], options: JobOptions) -> None:
         if unknown := options.keys() - JobOptions.__optional_keys__:
             raise FlowliDefinitionError(
-                f"a job has no option {min(unknown)}: give input, meta, description, tags, or"
-                " defaults=Defaults(max_attempts=..., backoff=...)"
+                f"a job has no option {min(unknown)}: pass input, meta, description, tags, or "
+                "defaults=Defaults(max_attempts=..., backoff=...)"
             )
         self.name = name
         self.handler = handler
@@ -46,7 +46,7 @@ class Job(Generic[In, Out, Needs]):
         self.description = options.get("description")
         tags: object = options.get("tags") or ()
         if isinstance(tags, str) or not isinstance(tags, Iterable):
-            raise FlowliDefinitionError(f"tags of {tags!r:.80}: give a list of strings")
+            raise FlowliDefinitionError(f"invalid tags {tags!r:.80}: expected a list of strings")
         self.tags: tuple[str, ...] = tuple(tags)
         check_kind("defaults", self.defaults, Defaults)
         self._parameters = _parameters_of(name, handler)
@@ -94,7 +94,9 @@ def _parameters_of(name: str, handler: Callable[..., object]) -> dict[str, inspe
         elif role not in found:
             found[role] = each
         elif each.default is each.empty:
-            raise FlowliDefinitionError(f"{advice}: nothing is passed for {each.name!r}")
+            raise FlowliDefinitionError(
+                f"{advice}: the extra parameter {each.name!r} needs a default"
+            )
     return found
 
 

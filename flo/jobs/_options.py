@@ -32,7 +32,7 @@ class Backoff:
 
     def __post_init__(self) -> None:
         if self.type not in ("fixed", "exponential"):
-            raise FlowliDefinitionError(f"backoff {self.type!r}: give 'fixed' or 'exponential'")
+            raise FlowliDefinitionError(f"backoff {self.type!r}: expected 'fixed' or 'exponential'")
         with refusing(FlowliDefinitionError):
             self._stored()
 
@@ -66,7 +66,7 @@ class Defaults:
 
 def check_kind(name: str, value: object, kind: type) -> None:
     if value is not None and not isinstance(value, kind):
-        raise FlowliDefinitionError(f"{name} of {value!r:.80}: give a flo.jobs.{kind.__name__}")
+        raise FlowliDefinitionError(f"{name} of {value!r:.80}: expected a flo.jobs.{kind.__name__}")
 
 
 def retry_fields(*layers: Defaults | None) -> dict[str, object]:
@@ -85,7 +85,7 @@ def delay_ms(delay: object) -> float:
     amount = amount_of(delay) if is_text or isinstance(delay, timedelta) else delay
     if type(amount) is bool or not isinstance(amount, int | float) or not 0 <= amount <= TTL_MS_MAX:
         raise FlowliStrategyError(
-            f"delay of {delay!r:.80}: give 0 to {TTL_MS_MAX} milliseconds as a number, a timedelta,"
-            " or digits with one of ms, s, m, h, d, such as '10m'"
+            f"delay of {delay!r:.80}: expected 0 to {TTL_MS_MAX} milliseconds as a number, a "
+            "timedelta, or digits with one of ms, s, m, h, d, such as '10m'"
         )
     return amount

@@ -197,7 +197,7 @@ def _field(fields: object, name: str, kind: type | tuple[type, ...], default: ob
     if isinstance(value, kind):
         return value
     if default is None:
-        raise ValueError(f"the field {name} is {value!r:.80}")
+        raise ValueError(f"the field {name} has the invalid value {value!r:.80}")
     return default
 
 

@@ -97,7 +97,8 @@ class Runner:
         driver = check_runtime(flowli)._driver
         if driver is None:
             raise FlowliDriverError(
-                "a runner needs a driver: give define_jobs one, such as driver=flo_driver(client)"
+                "a runner needs a driver: pass one to define_jobs, such as "
+                "driver=flo_driver(client)"
             )
         check_kind("hooks", hooks, Hooks)
         per_tick = concurrency if max_jobs_per_tick is None else max_jobs_per_tick
@@ -192,10 +193,12 @@ class Runner:
             except (NotConnectedError, WrongLoopError):
                 raise
             except UnauthorizedError as error:
-                _logger.error("stopped working: %s", error)
+                _logger.error("the worker stopped working: %s", error)
                 raise
             except Exception as error:
-                _logger.error("a tick failed: %s", error, exc_info=not isinstance(error, FloError))
+                _logger.error(
+                    "a polling cycle failed: %s", error, exc_info=not isinstance(error, FloError)
+                )
 
     async def _tick(self, stopped: asyncio.Event) -> int:
         if self._is_ticking:
@@ -241,7 +244,7 @@ class Runner:
             except Exception as error:
                 errors.append(error)
         for other in errors[1:]:
-            _logger.error("a tick failed: %s", other)
+            _logger.error("a polling cycle failed: %s", other)
         if errors:
             raise errors[0]
         return count
@@ -252,8 +255,8 @@ class Runner:
             if isinstance(self._driver, KeyDriver):
                 await self._driver.postpone(acquired, now_ms(), self._lease_ms)
             raise FlowliStrategyError(
-                f"this runtime has no job named {record.name!r}: define it for all runners of the"
-                " prefix, or give it another prefix"
+                f"this runtime has no job named {record.name!r}: define it for all runners of the "
+                "prefix, or use another prefix"
             )
         ended = asyncio.Event()
         async with asyncio.TaskGroup() as tasks:
@@ -266,7 +269,9 @@ class Runner:
             stored = await self._driver.mark_failed(acquired, now_ms(), error)
         if stored is None:
             _logger.warning(
-                "job %s %s was taken away: its outcome is dropped", record.name, record.id
+                "job %s %s is no longer leased to this runner: its outcome is discarded",
+                record.name,
+                record.id,
             )
         elif error is None:
             await self._tell(hooks.on_job_completed, record)

@@ -34,7 +34,7 @@ class Runtime:
     def __getitem__(self, job: Job[In, Out, Any]) -> BoundJob[In, Out]:
         bound = self._by_name.get(getattr(job, "name", ""))
         if bound is None:
-            raise FlowliDefinitionError(f"{job!r} is none of the jobs that define_jobs was given")
+            raise FlowliDefinitionError(f"{job!r} is not one of the jobs passed to define_jobs")
         return bound
 
     def __getattr__(self, key: str) -> BoundJob[Any, Any]:
@@ -93,21 +93,21 @@ class RuntimeFactory(Generic[Context]):
         check_kind("defaults", defaults, Defaults)
         if not isinstance(driver, Driver | None):
             raise FlowliDriverError(
-                f"driver of type {type(driver).__name__}: give flo_driver(client),"
-                " redis_driver(client), or an object with all that flo.jobs.Driver has"
+                f"driver of type {type(driver).__name__}: expected flo_driver(client), "
+                "redis_driver(client), or an object that implements flo.jobs.Driver"
             )
         by_key: dict[str, BoundJob[Any, Any]] = {}
         keys: dict[str, str] = {}
         for key, job in _members(jobs(JobFactory()) if callable(jobs) else jobs):
             if not isinstance(job, Job):
-                raise FlowliDefinitionError(f"{key!r} is no job: define it with job(name, ...)")
+                raise FlowliDefinitionError(f"{key!r} is not a job: define it with job(name, ...)")
             if job.name in keys:
                 raise FlowliDefinitionError(
                     f"{keys[job.name]!r} and {key!r} have the same name {job.name!r}: rename one"
                 )
             if key in ("inspect", "sync"):
                 raise FlowliDefinitionError(
-                    f"the key {key!r} is reserved: give the jobs as a dict, with another key"
+                    f"the key {key!r} is reserved: pass the jobs as a dict, with another key"
                 )
             keys[job.name] = key
             by_key[key] = BoundJob(job, context, driver, defaults)
@@ -129,12 +129,16 @@ def _members(jobs: object) -> list[tuple[str, object]]:
         return [(str(key), each) for key, each in jobs.items()]
     if isinstance(jobs, Iterable):
         return [(each.name if isinstance(each, Job) else f"{each!r:.80}", each) for each in jobs]
-    raise FlowliDefinitionError(f"jobs of {jobs!r:.80}: give a dict, a list or a module of jobs")
+    raise FlowliDefinitionError(
+        f"invalid jobs {jobs!r:.80}: expected a dict, a list or a module of jobs"
+    )
 
 
 def check_runtime(given: object) -> Runtime:
     if not isinstance(given, Runtime):
-        raise FlowliDefinitionError(f"{given!r:.80} is no runtime: give what define_jobs returns")
+        raise FlowliDefinitionError(
+            f"{given!r:.80} is not a runtime: pass the result of define_jobs"
+        )
     return given
 
 

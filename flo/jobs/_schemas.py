@@ -61,8 +61,8 @@ def _of_annotation(annotation: object) -> Schema:
         shape = shape_of(annotation, Scope(restores=False))
     except (TypeError, NameError) as error:
         raise FlowliDefinitionError(
-            f"{annotation!r:.80} is no schema: {error}. Give a dataclass, TypedDict, pydantic"
-            " model, a function, or an object with `validate`"
+            f"{annotation!r:.80} is not a schema: {error}. Pass a dataclass, TypedDict, pydantic "
+            "model, a function, or an object with `validate`"
         ) from None
 
     dump = _unmasked(shape.dump)
@@ -84,8 +84,8 @@ def _unmasked(dump: Callable[[Any], Any]) -> Callable[[Any], Any]:
         data = dump(value)
         if "*" * 10 in repr(data) and _has_secret(value):
             raise ValueError(
-                "a secret would reach the handler as asterisks: keep it in the context, or give"
-                " the field a serializer that reveals it"
+                "a secret would reach the handler as asterisks: keep it in the context, or add a "
+                "field serializer that reveals it"
             )
         return data
 

@@ -57,7 +57,7 @@ def parsed(kind: type[_R], key: bytes, text: _Text) -> _R | None:
 def _job_of(keys: Keys, job: bytes, text: _Text) -> JobRecord | None:
     record = parsed(JobRecord, keys.job + job, text)
     if record is not None and record.id != job.decode(errors="surrogateescape"):
-        _logger.error("the record %r is damaged: it has another id", keys.job + job)
+        _logger.error("the record %r is damaged: its id does not match its key", keys.job + job)
         return None
     return record
 
@@ -197,7 +197,7 @@ def materialize(keys: Keys, key: bytes, now: int) -> Transaction[bool]:
                 nextRunAt=next_run(record.cron, now, GAP_DAYS_MAX), updatedAt=now
             )
         except FlowliSchedulingError as error:
-            _logger.error("the schedule %r ends: %s", key, error)
+            _logger.error("the schedule %r has no next run, and is stopped: %s", key, error)
             return [("ZREM", keys.due, key)], False
         return _store(keys, new_job(record.fields, now)) + _store_schedule(keys, key, record), True
 

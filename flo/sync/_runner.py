@@ -81,7 +81,7 @@ class Runner:
             thread = root._thread
         if thread is None:
             work.close()
-            what = "client" if self._origin is None else "client that this one is a view of"
+            what = "client" if self._origin is None else "parent client"
             raise NotConnectedError(f"the {what} is not connected: use `with`, or `connect()`")
         return thread.run(work)
 

@@ -33,7 +33,7 @@ _PING = 0x000
 _V1_RESULT: Final = (1, int(Status.OK), 0, 0, 0)
 """The header of most answers, from its version on."""
 _unpack_header: Final = RESPONSE_HEADER.unpack_from
-_NO_MAGIC = "not the Flo protocol: a frame does not begin with its magic"
+_NO_MAGIC = "not the Flo protocol: a frame does not begin with the magic number"
 
 
 class Answer(NamedTuple):
@@ -56,7 +56,7 @@ def encode_request(
 def _codec(revision: int, op: Op) -> AnyCodec:
     codec = op.v1 if revision == 1 else op.v2
     if codec is None:
-        raise LocalProtocolError(f"revision {revision} has no {op.name}: send it as v1")
+        raise LocalProtocolError(f"protocol revision {revision} has no {op.name}: send it as v1")
     return codec
 
 
@@ -65,7 +65,9 @@ def _join_frame(
 ) -> bytes:
     if revision == 2:
         if context is not None or payload.context is not None:
-            raise LocalProtocolError(f"v2 cannot carry the context of {op.name}: send it as v1")
+            raise LocalProtocolError(
+                f"protocol v2 cannot carry the call context of {op.name}: send it as v1"
+            )
         if op.code in V2_TABLE_CODES:
             return request_frame(2, request_id, op.code, join_table_payload(payload))
     if context is None and payload is EMPTY_PAYLOAD and op.code == _PING:
@@ -121,7 +123,7 @@ class ClientConnection:
         """
         if len(self._calls) >= self._calls_max:
             raise LocalProtocolError(
-                f"{self._calls_max} requests are outstanding: wait for answers first"
+                f"{self._calls_max} requests are outstanding: wait for responses first"
             )
         op = OP_OF_REQUEST[type(body)]
         request_id, codec = self._next_id, op.v1
@@ -165,13 +167,13 @@ class ClientConnection:
                 raise unreadable(_NO_MAGIC, "magic")
             if length > self._data_bytes_max:
                 raise unreadable(
-                    f"answer of {length} bytes: at most {self._data_bytes_max}", "length"
+                    f"response of {length} bytes: at most {self._data_bytes_max} allowed", "length"
                 )
             if end > size:
                 self._buffer.keep(joined, at, needed=end - at)
                 return
             if checksum_at(joined, at, end) != crc:
-                raise unreadable("the checksum of an answer does not match", "checksum")
+                raise unreadable("the checksum of a response does not match", "checksum")
             call = self._calls.get(request_id)
             if call is not None and call.revision == 1 and header[4:] == _V1_RESULT:
                 del self._calls[request_id]
@@ -190,20 +192,25 @@ class ClientConnection:
         _, _, request_id, _, version, status, flags, padding, table = header
         if table != (TABLE_HASH if version == 2 else 0):
             raise unreadable(
-                f"the server speaks the v{version} table 0x{table:016x}, we do not", "other"
+                f"the server uses the protocol v{version} operation table 0x{table:016x}, which "
+                "this client does not support",
+                "other",
             )
         if flags or padding or version not in (1, 2):
-            raise unreadable(f"an answer of version {version} with flags 0x{flags:02x}", "other")
+            raise unreadable(
+                f"unsupported response header: version {version} with flags 0x{flags:02x}", "other"
+            )
         if request_id == 0 and status != Status.OK:
             refusal = decode_refusal(version, status, data, extended=False)
             raise ProtocolError(refusal, closes=True, fault="refused")
         call = self._calls.pop(request_id, None)
         if call is None:
             raise unreadable(
-                f"an answer to request {request_id}, which is not outstanding", "other"
+                f"received a response to request {request_id}, which is not outstanding", "other"
             )
         if call.revision != version:
             raise unreadable(
-                f"a v{version} answer to the v{call.revision} request {request_id}", "other"
+                f"received a v{version} response to the v{call.revision} request {request_id}",
+                "other",
             )
         return Answer(request_id, decode_answer(call, status, data))

@@ -281,25 +281,30 @@ def _fatal(revision: int, message: str) -> Rejected:
 def _no_frame(part: bytes, payload_bytes_max: int) -> Rejected:
     """The rejection for a header that makes the rest of the connection unreadable."""
     if part[:4] != MAGIC_BYTES[: len(part)]:
-        return _fatal(2, "not the Flo protocol: a frame does not begin with its magic")
+        return _fatal(2, "not the Flo protocol: a frame does not begin with the magic number")
     version = part[_VERSION_AT]
     if version == 0 and part[_V0_VERSION_AT] == 1:
-        return _fatal(0, "protocol version 0 is not served: upgrade the client")
+        return _fatal(0, "protocol version 0 is not supported: upgrade the client")
     if version not in (1, 2):
-        return _fatal(2, f"protocol version {version} is not served: 1 and 2 are")
+        return _fatal(2, f"protocol version {version} is not supported: use 1 or 2")
     length = REQUEST_HEADER.unpack_from(part)[1]
     return Rejected(version, 0, _too_long(length, payload_bytes_max), close=True)
 
 
 def _too_long(length: int, payload_bytes_max: int) -> Refusal:
-    message = f"request of {length} bytes: at most {payload_bytes_max}"
+    message = f"request of {length} bytes: at most {payload_bytes_max} allowed"
     return Refusal(Reason.FIELD_TOO_LONG, Ran.NO, message)
 
 
 def _unknown_header(version: int, flags: int) -> ProtocolError:
     """The error for a readable frame with an unsupported protocol variant."""
     if version == 2 and not flags:
-        return refused(Reason.TABLE_MISMATCH, f"only the v2 table 0x{TABLE_HASH:016x} is served")
+        return refused(
+            Reason.TABLE_MISMATCH,
+            f"only the protocol v2 operation table 0x{TABLE_HASH:016x} is supported",
+        )
     if flags:
-        return refused(Reason.UNKNOWN_FLAG, f"header flags 0x{flags:02x}: none are served")
+        return refused(
+            Reason.UNKNOWN_FLAG, f"unsupported header flags 0x{flags:02x}: they must be 0"
+        )
     return refused(Reason.MALFORMED, "bytes 24 to 31 of a v1 header are not zero")

@@ -31,10 +31,12 @@ _DELAY_END: Final = 9
 
 def _foreign(what: str) -> ProtocolError:
     remedy = (
-        "connect to the address of your SDK's dialect in the node's dialect_listen, or with"
-        " flo-go to its listen address"
+        "connect to the address that the node's dialect_listen setting lists for your SDK; "
+        "flo-go uses the listen address"
     )
-    return refused(Reason.MALFORMED, f"this address serves another dialect: {what}; {remedy}")
+    return refused(
+        Reason.MALFORMED, f"this address serves another dialect of the protocol: {what}; {remedy}"
+    )
 
 
 def _decode_put_ms(payload: Payload, value_bytes_max: int) -> KvPut:
@@ -77,7 +79,7 @@ def _decode_invoke_unlabelled(payload: Payload, value_bytes_max: int) -> ActionI
 def _decode_invoke_labelled(payload: Payload, value_bytes_max: int) -> ActionInvoke:
     request = action.INVOKE_V1.decode_request(payload, value_bytes_max)
     if request.is_plain:
-        raise _foreign("only flo-js invokes an action without the field of labels")
+        raise _foreign("only flo-js invokes an action without the labels field")
     return request
 
 
@@ -89,7 +91,9 @@ def _decode_append_batch(payload: Payload, value_bytes_max: int) -> StreamAppend
     append = stream.APPEND_V1.decode_request(payload, value_bytes_max)
     batch = stream.unwrapped(append)
     if batch.records == append.records:
-        raise _foreign("flo-python 0.1.1 appends a batch of records, and this is none")
+        raise _foreign(
+            "flo-python 0.1.1 appends a batch of records, but this payload is not a batch"
+        )
     return batch
 
 

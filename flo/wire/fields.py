@@ -43,7 +43,8 @@ class Reader:
         at = self._at
         if size > self._end - at:
             raise unreadable(
-                f"a field of {size} bytes at offset {at} ends after the {self._end} bytes given"
+                f"a field of {size} bytes at offset {at} extends past the end of the "
+                f"{self._end}-byte input"
             )
         self._at = at + size
         return at

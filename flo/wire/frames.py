@@ -71,7 +71,7 @@ def _frame(request_id: int, tail: bytes, payload: bytes) -> bytes:
         head, rest = _HEAD(MAGIC, size, request_id), tail + payload
         return head + _CRC(crc32(head + rest)) + rest
     if size > 0xFFFF_FFFF:
-        raise LocalProtocolError(f"{size} bytes do not fit a frame: it ends at 4 GiB")
+        raise LocalProtocolError(f"{size} bytes do not fit a frame: the limit is 4 GiB")
     head = _HEAD(MAGIC, size, request_id)
     return head + _CRC(crc32(payload, crc32(head + tail))) + tail + payload
 

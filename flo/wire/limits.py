@@ -81,7 +81,7 @@ def check_namespace(namespace: bytes) -> None:
     if len(namespace) > NAMESPACE_BYTES_MAX:
         raise refused(
             Reason.FIELD_TOO_LONG,
-            f"namespace of {len(namespace)} bytes: at most {NAMESPACE_BYTES_MAX}",
+            f"namespace of {len(namespace)} bytes: at most {NAMESPACE_BYTES_MAX} allowed",
         )
     # Routing joins namespace and key with a NUL, so a NUL inside could make two names equal.
     if 0 in namespace:
@@ -118,14 +118,16 @@ def _bad_key(namespace: bytes, key: bytes, field: str = "key") -> ProtocolError:
     if len(key) > key_bytes_max:
         return refused(
             Reason.FIELD_TOO_LONG,
-            f"{field} of {len(key)} bytes: at most {key_bytes_max} in this namespace",
+            f"{field} of {len(key)} bytes: at most {key_bytes_max} allowed in this namespace",
         )
     return refused(Reason.MALFORMED, f"{field} contains a NUL byte")
 
 
 def check_length(field: str, value: bytes, bytes_max: int) -> None:
     if len(value) > bytes_max:
-        raise refused(Reason.FIELD_TOO_LONG, f"{field} of {len(value)} bytes: at most {bytes_max}")
+        raise refused(
+            Reason.FIELD_TOO_LONG, f"{field} of {len(value)} bytes: at most {bytes_max} allowed"
+        )
 
 
 def check_name(field: str, name: bytes) -> bytes:

@@ -29,7 +29,7 @@ def decode_reply(data: bytes) -> object:
 def _decode(data: bytes, start: int, depth: int) -> tuple[object, int]:
     line_end = data.find(b"\r\n", start)
     if line_end < 0:
-        raise ValueError(f"the line at byte {start} of the reply has no end")
+        raise ValueError(f"the line at byte {start} of the reply is not terminated")
     kind, line, at = data[start : start + 1], data[start + 1 : line_end], line_end + 2
     if kind in (b"+", b","):
         return line, at
@@ -41,7 +41,7 @@ def _decode(data: bytes, start: int, depth: int) -> tuple[object, int]:
     if kind == b":":
         return number, at
     if kind not in (b"$", b"*") or number < -1:
-        raise ValueError(f"{kind + line!r} at byte {start} starts no reply")
+        raise ValueError(f"{kind + line!r} at byte {start} is not the start of a RESP reply")
     if number == -1:
         return None, at
     if number > len(data) - at:
@@ -49,7 +49,9 @@ def _decode(data: bytes, start: int, depth: int) -> tuple[object, int]:
     if kind == b"$":
         end = at + number
         if data[end : end + 2] != b"\r\n":
-            raise ValueError(f"the string at byte {start} of the reply has another length")
+            raise ValueError(
+                f"the string at byte {start} of the reply does not match its declared length"
+            )
         return data[at:end], end + 2
     if depth == DEPTH_MAX:
         raise ValueError(f"the reply is nested deeper than {DEPTH_MAX} arrays")

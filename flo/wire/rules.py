@@ -123,7 +123,7 @@ def checked(body: Body, value_bytes_max: int) -> Body:
 
 def _read_back(body: Body, value_bytes_max: int) -> Body:
     codec = OP_OF_REQUEST[type(body)].v1
-    assert codec is not None, "every operation can be said in v1"
+    assert codec is not None, "every operation must have a protocol v1 codec"
     payload = codec.encode_request(body)
     if not payload.namespace:
         payload = payload._replace(namespace=DEFAULT_NAMESPACE)

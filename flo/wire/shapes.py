@@ -42,7 +42,9 @@ def unpack(packed: bytes) -> object:
     try:
         return _msgpack()[1](packed, use_list=False)
     except (TypeError, ValueError) as error:
-        raise refused(Reason.MALFORMED, f"{len(packed)} bytes that are no msgpack") from error
+        raise refused(
+            Reason.MALFORMED, f"the payload of {len(packed)} bytes is not valid msgpack"
+        ) from error
 
 
 def _wrong(field: str, wanted: str) -> ProtocolError:
@@ -103,7 +105,9 @@ class Blob(Shape):
             raise _wrong(field, "bytes")
         if not self.least <= len(value) <= self.most:
             check_length(field, value, self.most)
-            raise refused(Reason.MALFORMED, f"{field} of {len(value)} bytes: at least {self.least}")
+            raise refused(
+                Reason.MALFORMED, f"{field} of {len(value)} bytes: at least {self.least} required"
+            )
         return value
 
 
@@ -164,7 +168,7 @@ class Record(Shape):
         self.kind = kind
         self.shapes = shapes
         self.names: tuple[str, ...] = cast("Any", kind)._fields
-        assert len(shapes) == len(self.names), f"{kind} has other fields"
+        assert len(shapes) == len(self.names), f"the fields of {kind} do not match its wire schema"
         self.defaults = tuple(
             [cast("Any", kind)._field_defaults[name] for name in self.names[len(shapes) - later :]]
         )

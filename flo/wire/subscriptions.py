@@ -43,7 +43,7 @@ class Unsubscribe(NamedTuple):
 def _id_of(payload: Payload) -> int:
     number = tlv.exact_option(payload.options, _ID, 8)
     if number is None:
-        raise refused(Reason.MALFORMED, f"a subscription needs its id: option 0x{_ID:02x}")
+        raise refused(Reason.MALFORMED, f"missing subscription id: send it as option 0x{_ID:02x}")
     return number
 
 

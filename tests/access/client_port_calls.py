@@ -89,7 +89,7 @@ def runs(call):
     call("POST /v1/runs/{run}/steps/{step}/patch", {})
     # Only a blocked run has a step to accept, but this answer comes from reading the run.
     refused = call.http.request(*call._target("POST /v1/runs/{run}/steps/{step}/accept"))
-    assert "no worker has blocked the run" in refused.text
+    assert "the run is not blocked on step" in refused.text
     call("POST /v1/runs/{run}/retry")
     call("POST /v1/runs/{run}/messages/{message}", {})
     for verb in ("pause", "resume", "cancel"):

@@ -121,7 +121,7 @@ async def test_with_the_secret_one_node_tells_of_the_others(tmp_path):
                 await asyncio.sleep(0.1)
         found = [(each["reachable"], each["connected"]) for each in status["nodes"]]
         assert found == [(True, True), (False, True)]
-        assert "is not asked: without TLS" in status["nodes"][1]["error"]
+        assert "was not contacted: without TLS" in status["nodes"][1]["error"]
 
 
 async def test_options_for_tls_also_hold_for_the_target_of_an_import(tmp_path):

@@ -217,7 +217,7 @@ async def test_the_secret_goes_to_the_given_endpoints_only():
         given.script = answering_auth(wire.Done())
         async with FloClient(given.address, key=ROOT_KEY) as client:
             await asyncio.gather(*(client.kv.put(name, b"v") for name in "abcdefgh"))
-            with pytest.raises(ConnectionFailedError, match="is not asked: without TLS"):
+            with pytest.raises(ConnectionFailedError, match="was not contacted: without TLS"):
                 await client.cluster_status(other.address)
         assert other.connections_total == 0
 

@@ -39,8 +39,8 @@ async def test_certificates_and_names_are_verified(tmp_path, monkeypatch):
         by_name = by_address.replace("127.0.0.1", "localhost")
         async with FloClient(by_name, tls=context, key=ROOT_KEY) as client:
             await client.kv.put("k", b"v" * 300_000)
-        assert "by a name that the certificate has" in await refusal(by_address, tls=context)
-        assert "name its authority with --tls-ca" in await refusal(by_name, tls=True)
+        assert "a host name that the certificate lists" in await refusal(by_address, tls=context)
+        assert "specify its CA with --tls-ca" in await refusal(by_name, tls=True)
         for key in (None, "flo_a"):
             assert "connect with flos://" in await refusal(by_address, key=key)
         monkeypatch.setenv("SSL_CERT_FILE", str(authority.path))

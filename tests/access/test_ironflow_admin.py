@@ -101,7 +101,7 @@ def test_mistakes_make_no_key_and_repeat_none(closed):
     key, before = closed.key("read"), closed.gate.table.version
     with closed.http(ROOT_KEY) as client:
         for body, status, words in (
-            ({"name": "my key"}, 400, "no name for a key"),
+            ({"name": "my key"}, 400, "not a valid API key name"),
             ({"name": key}, 400, "got the secret key itself"),
             ({"name": name_of(key)}, 409, "exists"),
             ({"environment": "a"}, 400, "unknown API key field 'environment'"),

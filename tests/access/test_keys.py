@@ -207,7 +207,7 @@ async def test_mistakes_are_refused_and_repetitions_change_nothing(tmp_path):
         for body, words in (
             (creation(b"a"), "exists: remove it"),
             (creation(b"b", key), "under another name"),
-            (creation(b"a b"), "no name for a key"),
+            (creation(b"a b"), "not a valid API key name"),
             (creation(b"b", scope=b"flo.engine"), "reserved for the engine"),
             (creation(b"b", scope=b"\x00y"), "namespace"),
             (wire.KeyRemove(b"b"), "there is no key 'b'"),

@@ -240,7 +240,7 @@ async def test_a_damaged_backup_of_an_earlier_release_replaces_no_good_one(tmp_p
             patch.setattr("flo.cli.backup.commands.has_server", lambda: False)
             await node.create(backups)
         async with following(node, backups) as follower:
-            assert "a new set of snapshots begins" in follower.warnings[0]
+            assert "starting a new full backup" in follower.warnings[0]
             assert await follower._recorder.remove_before(now_ms() + 1000) == 0
     assert len(finished_sets(backups)) == 2
     for words in (["backup", "check"], ["restore", "--data-dir", tmp_path / "new"]):

@@ -169,8 +169,8 @@ async def test_directories_that_are_not_its_own_stay_as_they_are(node, backups, 
     assert "it has cat.png" in await refusal(node, tmp_path / "photos")
     assert "is a file" in await refusal(node, tmp_path / "photos" / "cat.png", 2)
     assert "cannot write" in await refusal(node, tmp_path / "photos" / "cat.png" / "below", 3)
-    assert "is no directory of backups" in await refusal(node, tmp_path / "node-1")
-    assert "is one set" in await refusal(node, choose(backups).parent)
+    assert "is not a backup directory" in await refusal(node, tmp_path / "node-1")
+    assert "is a snapshot set" in await refusal(node, choose(backups).parent)
     with Target(backups):
         assert "another `flo backup` is writing" in await refusal(node, backups)
     async with cluster_of(tmp_path / "other", partition_count=1) as other:

@@ -171,7 +171,7 @@ def test_what_is_of_another_cluster(made, backups, what):
         content = json.loads(foreign.read_text()) | {"at_ms": 32_503_680_000_000}
         path = shutil.copy(foreign, choose(backups).with_name("30000101T000000.000Z-0.json"))
         path = _store(path, json.dumps(content).encode())
-    assert all(f"flo: {path} is of cluster" in each for each in _refusals(backups))
+    assert all(f"flo: {path} belongs to cluster" in each for each in _refusals(backups))
 
 
 def test_a_later_format_names_its_release(backups):

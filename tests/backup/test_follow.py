@@ -148,7 +148,7 @@ async def test_a_gap_in_the_log_or_a_damaged_set_begins_a_new_one(node, backups)
         await node.compact()
         await follower.step()
     assert follower.warnings == [
-        "the log of partition 0 has been compacted: a new set of snapshots begins"
+        "the log of partition 0 has been compacted: starting a new full backup"
     ]
     assert await has(backups, some("in the gap"))
     assert not list(backups.rglob("*.part"))
@@ -156,7 +156,7 @@ async def test_a_gap_in_the_log_or_a_damaged_set_begins_a_new_one(node, backups)
     log.unlink()
     async with following(node, backups) as follower:
         await follower.step()
-    assert follower.warnings == [f"{log} is missing: a new set of snapshots begins"]
+    assert follower.warnings == [f"{log} is missing: starting a new full backup"]
     assert _shape(backups) == [1, 1, 1]
 
 
@@ -177,7 +177,7 @@ async def test_another_log_never_continues_a_set(node, backups, writes, monkeypa
         await follower.step()
     first, second = follower.cuts
     assert first.cluster_id == second.cluster_id
-    assert ("partition 0 has another log" if writes else "is shorter") in follower.warnings[0]
+    assert ("partition 0 was replaced" if writes else "is shorter") in follower.warnings[0]
     assert await has(backups, {"former": b"9"}, first.at_ms)
     assert not await has(backups, {"former": b"9"})
     assert checked(backups, "--replay")["compared_cuts"] == 2
@@ -192,7 +192,7 @@ async def test_a_cluster_founded_anew_adds_nothing_to_the_backups_of_the_former(
             await follower.step()
     ran = await node.flo("backup", "create", backups, "--keep", "1s")
     assert ran.exit_code == 1
-    assert f"{follower.cuts[0].path} is of another cluster" in ran.stderr
+    assert f"{follower.cuts[0].path} is a backup of another cluster" in ran.stderr
     assert _shape(backups) == [1]
     assert await has(backups, {"former": b"1"})
 
@@ -260,7 +260,7 @@ async def test_a_failing_renewal_waits_and_is_told_once(node, backups, monkeypat
             for _ in range(5):
                 await follower.step()
         assert failed.count(SnapshotTake) == 1
-        assert follower.warnings == ["no snapshot: the next set is tried again in 10m"]
+        assert follower.warnings == ["no snapshot: retrying the full backup in 10m"]
         follower._renew_at = 0.0
         await follower.step()
         await follower._renewal

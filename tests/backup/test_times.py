@@ -141,5 +141,5 @@ def test_the_commands_take_the_cut_that_a_user_means_and_name_it(tmp_path):
         early = flo("backup", "check", tmp_path, "--at", "2024-06-01 14:04")
         wrong = flo("backup", "check", tmp_path, "--at", "noon")
     assert (early.exit_code, wrong.exit_code) == (1, 2)
-    assert "its first is of 2024-06-01 14:04:50 CEST" in early.stderr
+    assert "the earliest is from 2024-06-01 14:04:50 CEST" in early.stderr
     assert "'yesterday 14:05'" in wrong.stderr

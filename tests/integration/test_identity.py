@@ -97,4 +97,4 @@ async def test_a_running_client_follows_a_new_cluster_at_its_address(tmp_path, c
             identity = await identity_of(nodes)
             assert identity != former
             await until(lambda: client.health().cluster_identity == identity)
-    assert f"this client leaves {former}" in caplog.text
+    assert f"this client switches from {former}" in caplog.text

@@ -64,7 +64,7 @@ async def test_another_client_is_told_of_a_release(
             assert not await other.lock("report", wait=0).acquire()
             waiting = asyncio.create_task(other.lock("report").acquire())
             await asyncio.sleep(0.5)
-            with pytest.raises(LockNotAcquiredError, match="wait for it"):
+            with pytest.raises(LockNotAcquiredError, match="waiting for the lock"):
                 await other.lock("report", wait=0).__aenter__()
         assert await waiting
 
@@ -81,7 +81,7 @@ async def test_who_does_not_get_it_is_told_who_has_it(client: FloClient) -> None
 async def test_one_object_is_taken_in_turns(client: FloClient) -> None:
     lock = client.lock("report", wait=0.05)
     async with lock:
-        with pytest.raises(LockNotAcquiredError, match="has it"):
+        with pytest.raises(LockNotAcquiredError, match="holds the lock"):
             await asyncio.create_task(lock.__aenter__())
     async with lock:
         lock.check()

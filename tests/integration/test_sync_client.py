@@ -116,7 +116,7 @@ def test_views_share_the_connections(endpoints: str) -> None:
         assert client.kv.get("1") is None
         found = orders.with_namespace("orders").kv.get("1")
         assert found is not None
-    with pytest.raises(NotConnectedError, match="a view of"):
+    with pytest.raises(NotConnectedError, match="the parent client"):
         orders.kv.get("1")
 
 

@@ -75,9 +75,9 @@ KINDS = [queue, stream, action, function, jobs]
 LOST = {
     queue: "its lease expired",
     stream: "its lease expired",
-    action: "the report was not accepted",
+    action: "did not accept the result",
     function: "WARNING.* run ",
-    jobs: "was taken away",
+    jobs: "is no longer leased",
 }
 
 

@@ -103,7 +103,7 @@ def test_groups_are_created_listed_updated_and_deleted(rpc, url, env):
     assert (listed(namespace="eu")[0], listed(status=2)[0]) == (["eu/g"], ["default/g"])
     refusal("already_exists", "exists", create, rpc)
     refusal("invalid_argument", "expected 1 to 1000", create, rpc, "h", max_inflight=1001)
-    refusal("invalid_argument", "give one such as", create, rpc, "h", "")
+    refusal("invalid_argument", "expected one such as", create, rpc, "h", "")
     refusal("invalid_argument", "no variable", create, rpc, "h", filter_expr="x")
     refusal("invalid_argument", "updatable fields are", update, rpc, "id")
     refusal("invalid_argument", "another log", update, rpc, "pattern", pattern="events:>")

@@ -273,7 +273,7 @@ def test_bad_input_is_named(rpc, http):
         ("AppendEvent", {"entity_id": "x" * 256}, "entity id of 256 bytes"),
         ("AppendEvent", {"entity_id": "a\0"}, "NUL"),
         ("AppendEvent", {"event_name": ""}, "event name of 0 bytes"),
-        ("AppendEvent", {"event_name": "$stream.deleted"}, "only the entity's deletion"),
+        ("AppendEvent", {"event_name": "$stream.deleted"}, "reserved for the entity's deletion"),
         ("AppendEvent", {"entity_type": "user"}, "has the type 'order', not 'user'"),
         ("AppendEvent", {"expected_version": -2}, "expected_version of -2"),
         ("AppendEvent", {"metadata": {"a": "x" * 9000}}, "metadata of 9008 bytes"),

@@ -211,14 +211,14 @@ async def test_snapshots_and_a_purge(own):
 async def test_bad_arguments_are_named(own):
     for options, said in (
         ({"expected_version": -1}, "expected_version of -1"),
-        ({"expected_version": "1"}, "give an int"),
+        ({"expected_version": "1"}, "expected an int"),
         ({"type": ""}, "entity type of 0 bytes"),
         ({"metadata": [1]}, "metadata must be an object"),
         ({"metadata": {"a": object()}}, "metadata"),
     ):
         with pytest.raises(ValidationError, match=said):
             await own.entities.append("o1", "a", **options)
-    with pytest.raises(ValidationError, match="entity id of 7: give a str"):
+    with pytest.raises(ValidationError, match="entity id of 7: expected a str"):
         await own.entities.info(7)
 
 

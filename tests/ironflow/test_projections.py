@@ -334,7 +334,7 @@ def test_a_higher_version_begins_anew_and_a_lower_one_changes_nothing(http, clie
 @pytest.mark.parametrize(
     ("method", "body", "said"),
     [
-        ("RegisterProjection", {"events": []}, "give 1 to 256"),
+        ("RegisterProjection", {"events": []}, "pass 1 to 256"),
         ("RegisterProjection", {"events": ["a b"]}, "no spaces"),
         ("RegisterProjection", {"events": ["a"], "mode": "x"}, "expected managed or external"),
         ("RegisterProjection", {"events": ["a"], "partitionKey": "$.a[0]"}, "plain path"),

@@ -30,7 +30,7 @@ async def test_a_key_makes_one_event_by_every_way_to_emit(sdk, http):
     ("fields", "status", "words"),
     [
         ({"event": ""}, 400, "event name"),
-        ({"event": "a.*"}, 400, "whole name"),
+        ({"event": "a.*"}, 400, "full event name"),
         ({"data": "x" * (512 << 10)}, 413, "at most 524288"),
         ({"metadata": {"a": "x" * 9000}}, 400, "at most 8192"),
         ({"version": -1}, 400, "version"),

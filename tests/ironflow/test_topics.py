@@ -177,7 +177,7 @@ def test_bad_subscriptions_are_named(rpc):
             "a",
             {"consumer_group": "g", "start_after_sequence": 0},
         ),
-        ("invalid_argument", "give one such as", "topic:", {}),
+        ("invalid_argument", "expected one such as", "topic:", {}),
         ("invalid_argument", "only be last", "topic:>.a", {}),
         ("invalid_argument", "invalid replay -1", "topic:a", {"replay": -1}),
         ("invalid_argument", "either", "topic:a", {"replay": 1, "start_after_sequence": 0}),

@@ -75,7 +75,7 @@ async def test_a_run_is_blocked_through_an_upgrade_and_an_old_worker_ends_it(
                 await seen(run, rests)
             await working
             assert "delayed,blocked" in await cluster.flo("run", "ls")
-            assert "It is blocked: the code fails" in await cluster.flo("run", "show", run.id)
+            assert "The run is blocked: the code fails" in await cluster.flo("run", "show", run.id)
             show = ("--host", cluster.endpoints, "--format", "json", "run", "show", run.id)
             shown = await asyncio.to_thread(release_0_12.flo, *show)
             assert json.loads(shown.stdout)["state"] == "delayed"

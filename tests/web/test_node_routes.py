@@ -71,7 +71,7 @@ def test_the_files_of_the_console(api):
         ("GET /v1/kv?limit=0", b"", 400, "1 to 1000"),
         ("GET /v1/kv?limit=1_0", b"", 400, "a whole number"),
         ("GET /v1/kv?values", b"", 400, "true or false"),
-        ("GET /v1/kv?namespace=%FF", b"", 400, "no valid text"),
+        ("GET /v1/kv?namespace=%FF", b"", 400, "not valid text"),
         ("POST /v1/queues/q/dequeue", b'{"count": 5}', 400, "takes no body"),
         ("POST /v1/queues/q/ack", b'{"seq": 1}', 400, "'seq'; supported: seqs"),
         ("POST /v1/queues/q/ack", b"{}", 400, "seqs is missing"),

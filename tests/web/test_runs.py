@@ -167,7 +167,7 @@ def test_a_blocked_run_shows_its_reason(sdk, api):
         found = until_sync(lambda: (it := ok(api.get(f"/v1/runs/{run}")))["blocked"] and it)
         assert found["state"] == "delayed"
         assert found["blocked"].endswith("KeyError: 'setting'")
-        assert found["why"][0] == f"It is blocked: {found['blocked']}"
+        assert found["why"][0] == f"The run is blocked: {found['blocked']}"
         until_sync(lambda: ok(api.get("/v1/runs"))["runs"][0]["blocked"])
 
 

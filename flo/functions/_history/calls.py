@@ -28,7 +28,7 @@ _GONE = (StepStatus.DROPPED, StepStatus.ABANDONED)
 
 async def history_of(gateway: Gateway, run: wire.RunDetails) -> History:
     """`run` was read whole, with its first steps or all."""
-    assert run.summary is not None, "only a read with `seen` lacks it"
+    assert run.summary is not None, "the run's summary is missing from the response"
     steps = await gateway.steps(run.summary.run, run.steps, run.summary.step_count)
     return History(run, steps, await _notes_of(gateway, run.summary.run, run.notes))
 
@@ -67,11 +67,13 @@ def number_of(steps: Sequence[wire.Step], wanted: int | str) -> int:
     """The step that a number or a name means for an edit. Raises ValidationError."""
     if isinstance(wanted, int):
         if wanted >= len(steps):
-            raise ValidationError(f"the run has no step {wanted}: it has {len(steps)}, from 0 on")
+            raise ValidationError(
+                f"the run has no step {wanted}: it has {len(steps)}, numbered from 0"
+            )
         if steps[wanted].kind == StepKind.TRY:
             raise ValidationError(
-                f"step {wanted} is a failed try, whose output no replay reads: patch the step when"
-                " its last try has ended"
+                f"step {wanted} is a failed attempt, whose output replay ignores: patch the step "
+                "when its last attempt has ended"
             )
         return wanted
     name = encode_text(wanted, "step")
@@ -84,8 +86,8 @@ def number_of(steps: Sequence[wire.Step], wanted: int | str) -> int:
         raise ValidationError(f"the run has no step {wanted!r:.80}: `flo run show` lists its steps")
     if len(found) > 1:
         raise ValidationError(
-            f"{len(found)} steps have the name {wanted!r:.80}: give the number of one, such as"
-            f" {found[0]} or {found[-1]}"
+            f"{len(found)} steps have the name {wanted!r:.80}: pass a step number instead, such "
+            f"as {found[0]} or {found[-1]}"
         )
     return found[0]
 
@@ -96,8 +98,8 @@ def record_of_mismatch(steps: Sequence[wire.Step], stored: int) -> int:
     found = [at for at, step in enumerate(steps) if step.id in ids and step.status not in _GONE]
     if not found:
         raise ValidationError(
-            f"no worker has blocked the run for its step {stored}: `flo run show` has the reason"
-            " of a blocked run, with the number to accept"
+            f"the run is not blocked on step {stored}: `flo run show` shows why a run is blocked, "
+            "and the step number to accept"
         )
     return max(found, key=lambda at: (steps[at].output != ACCEPTED, at))
 

@@ -79,7 +79,7 @@ def _match_of(step: wire.Step) -> bytes:
 
 def whole_status_of(run: wire.RunDetails) -> RunInfo:
     """With the whole error, and its traceback."""
-    assert run.summary is not None, "the run has changed"
+    assert run.summary is not None, "the run's summary is missing from the response"
     error = None if run.summary.state == RunState.COMPLETED else _error_of(run)
     traceback = _traceback_in(run.notes) if error else None
     return replace(status_of(run.summary), error=error, traceback=traceback)
@@ -100,7 +100,7 @@ def _traceback_in(notes: Sequence[wire.Note]) -> str | None:
 
 
 def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
-    assert run.summary is not None, "the run has changed"
+    assert run.summary is not None, "the run's summary is missing from the response"
     state = run.summary.state
     status = whole_status_of(run)
     if any(each.kind == StepKind.TRY and each.status == StepStatus.OPEN for each in steps):

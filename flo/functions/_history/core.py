@@ -45,7 +45,7 @@ class History:
     def __init__(
         self, run: wire.RunDetails, steps: Sequence[wire.Step], notes: Mapping[int, wire.Note]
     ) -> None:
-        assert run.summary is not None, "only a read with `seen` lacks it"
+        assert run.summary is not None, "the run's summary is missing from the response"
         self.run = run
         self.summary = run.summary
         self.steps = steps

@@ -57,15 +57,15 @@ _SUBJECTS = {
     StepKind.RECEIVE.value: "The wait for the message",
     StepKind.EVENT.value: "The wait for the event",
     StepKind.CALL.value: "The call of",
-    StepKind.TRY.value: "A try of the step",
+    StepKind.TRY.value: "An attempt of the step",
 }
 _VERBS = {
     "started": "began",
     "timed_out": "timed out",
-    "cancelled": "was given up",
+    "cancelled": "was abandoned",
     "registered": "was registered",
     "patched": "was patched",
-    "injected": "was given another output",
+    "injected": "had its output replaced",
 }
 _ROLLBACK_TYPES = {
     step_ids.ROLLBACK: "saga.rollback.started",
@@ -112,7 +112,7 @@ def behind(marks: Sequence[EntryPosition], place: str) -> Sequence[EntryPosition
         return marks
     found = _PLACE.fullmatch(place)
     if found is None:
-        raise ValueError("this is no cursor of a history: give that of the page before")
+        raise ValueError("invalid history cursor: pass the previous page's cursor")
     return marks[bisect_right(marks, tuple(map(int, found.groups())), key=lambda it: it[:3]) :]
 
 
@@ -243,7 +243,7 @@ def _subject(step: Step) -> str:
     if step.id.startswith(step_ids.COMPENSATE):
         name, subject = name.removeprefix("compensate "), "The compensation"
     elif _is_undo(step):
-        subject = "A try of the compensation" if step.kind == _TRY else "The compensation"
+        subject = "An attempt of the compensation" if step.kind == _TRY else "The compensation"
     is_unnamed = not name or (step.kind == StepKind.SLEEP and name == "sleep")
     return subject if is_unnamed else f"{subject} '{name}'"
 

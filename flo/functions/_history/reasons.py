@@ -39,12 +39,14 @@ async def read_reasons(client: "FloClient", run: RunDetails) -> list[str]:
     if run.status.state != "ready" or run.status.paused:
         return reasons(run)
     if is_of_engine(run.status.function.encode(errors="replace")):
-        return ["It waits for the engine of a node: flo doctor tells if none serves it."]
+        return [
+            "The run waits for a node's workflow engine: flo doctor reports if none is running."
+        ]
     try:
         return [why_not_taken(run, await read_workers(client, _WORKERS_MAX))]
     except FloError as error:
         # The list may need a partition that is down, which the run does not.
-        return [f"It waits for a worker. The workers could not be listed: {error}"]
+        return [f"The run waits for a worker. The workers could not be listed: {error}"]
 
 
 def reasons(run: RunDetails) -> list[str]:
@@ -52,26 +54,29 @@ def reasons(run: RunDetails) -> list[str]:
     status = run.status
     if status.ended:
         return []
-    found = [f"It is paused: flo run resume {status.id}"] if status.paused else []
+    found = [f"The run is paused: flo run resume {status.id}"] if status.paused else []
     if status.state == "running":
-        found.append(f"Worker {status.worker} took it {relative(status.taken_ms or 0)}.")
+        found.append(f"Worker {status.worker} took the run {relative(status.taken_ms or 0)}.")
     if blocked := _blocked(run):
-        found.append(f"It is blocked: {blocked}")
+        found.append(f"The run is blocked: {blocked}")
         found.append(
-            "It keeps its attempts, and resumes when a worker has code that can replay it. To give"
-            f" it up: flo run cancel {status.id}"
+            "The run uses up no attempts, and resumes when a worker has code that can replay it. "
+            f"To cancel it: flo run cancel {status.id}"
         )
     elif status.state == "delayed" and status.due_ms:
-        what = "An attempt has failed; the next" if status.failures else "It is delayed, and"
+        what = "An attempt has failed; the next" if status.failures else "The run is delayed, and"
         found.append(f"{what} is due {relative(status.due_ms)}.")
     elif status.state == "delayed":
-        found.append("It waits for a run of its function to end: that has a limit of concurrency.")
+        found.append(
+            "The run waits for another run to end, because its function is at its concurrency "
+            "limit."
+        )
     waits = [step for step in run.steps if step.status == "open"]
     found += [_wait(status, step) for step in waits[:_WAITS_SHOWN]]
     if len(waits) > _WAITS_SHOWN:
-        found.append(f"It has {len(waits):,} open waits in all.")
+        found.append(f"The run has {len(waits):,} open waits in all.")
     if status.messages and any(step.kind == "receive" for step in waits):
-        found.append(f"It keeps messages with other names ({status.messages:,}).")
+        found.append(f"The run has unread messages with other names ({status.messages:,}).")
     return found
 
 
@@ -86,16 +91,16 @@ def _wait(run: RunInfo, step: RunStep) -> str:
     limit = f" (timeout {end})" if end else ""
     if step.kind == "receive":
         command = f"flo run send {run.id} {shlex.quote(step.name)} VALUE"
-        return f"It waits for the message {step.name!r}{limit}: {command}"
+        return f"The run waits for the message {step.name!r}{limit}: {command}"
     if step.kind == "event":
         match = f" with {step.output.decode(errors='replace')}" if step.output else ""
         command = f"flo event emit {shlex.quote(step.name)} DATA"
-        return f"It waits for the event {step.name!r}{match}{limit}: {command}"
+        return f"The run waits for the event {step.name!r}{match}{limit}: {command}"
     if step.kind == "call":
-        return f"It waits for a run of {step.name!r}{limit}: flo run show {step.child}"
+        return f"The run waits for a run of {step.name!r}{limit}: flo run show {step.child}"
     if step.kind == "try":
-        return f"The step {step.name!r} has failed; its next try is due {end}."
-    return f"It sleeps, and wakes {end}." if end else "It sleeps."
+        return f"The step {step.name!r} has failed; its next attempt is due {end}."
+    return f"The run sleeps, and wakes {end}." if end else "It sleeps."
 
 
 def why_not_taken(run: RunDetails, workers: Sequence[WorkerInfo]) -> str:
@@ -107,23 +112,30 @@ def why_not_taken(run: RunDetails, workers: Sequence[WorkerInfo]) -> str:
         if each.worker_type == WorkerType.ACTION and name in each.task_types
     ]
     if not serving:
-        needs = f" It needs the labels {', '.join(run.labels)}." if run.labels else ""
+        needs = (
+            f" The run needs a worker with the labels {', '.join(run.labels)}."
+            if run.labels
+            else ""
+        )
         return f"No worker serves {name!r} in this namespace: start one.{needs}"
     fitting = [each for each in serving if set(run.labels) <= set(labels_of(each))]
     if not fitting:
         return f"No worker of {name!r} has the labels {', '.join(run.labels)}: flo worker ls"
     alive = [each for each in fitting if each.status not in _GONE]
     if not alive:
-        return "Its workers are draining or unhealthy: start another."
+        return "The function's workers are draining or unhealthy: start another."
     if all(each.current_load >= each.max_concurrency > 0 for each in alive):
-        reason = "Its workers are busy: start another, or raise their concurrency."
+        reason = "The function's workers are busy: start another, or raise their concurrency."
     elif version > 1:
         reason = (
-            f"A worker has room, but takes it only with version {version} or newer of {name!r}."
+            f"A worker has free capacity, but the run needs version {version} or newer of {name!r}."
         )
     else:
-        reason = "It waits for its turn; a worker had room at its latest heartbeat."
+        reason = "The run is queued; a worker had free capacity at its latest heartbeat."
     heard_ms = max(each.last_heartbeat_ms for each in alive)
     if now_ms() - heard_ms > _SILENT_MS:
-        return f"{reason} The latest heartbeat was {relative(heard_ms)}: check that they run."
+        return (
+            f"{reason} The latest heartbeat was {relative(heard_ms)}: check that the workers are "
+            "running."
+        )
     return reason

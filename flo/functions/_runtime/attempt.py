@@ -254,7 +254,9 @@ class Attempt:
     async def _refuse_input(self, error: ValidationError) -> TaskOutcome:
         journal = self._journal
         if journal.stored or await self.had_fitting_code(self._host.gateway, self.task.run):
-            return blocked(f"the code cannot read an input that earlier code could: {error}")
+            return blocked(
+                f"the code cannot read the run's input, which an earlier version accepted: {error}"
+            )
         self._log_failure(error)
         is_left = self._function._policy.leaves_input
         return TaskOutcome(Next.AGAIN if is_left else Next.FAIL, describe(error))
@@ -285,8 +287,8 @@ class Attempt:
         if left is None:
             return None
         return (
-            f"the code fails before it asks for the stored step {left.number}"
-            f" ({text_of(left.step.id)}): {text_of(ending.output)}"
+            f"the code fails before it replays the stored step {left.number} "
+            f"({text_of(left.step.id)}): {text_of(ending.output)}"
         )
 
     def _encoded(self, result: object) -> bytes:
@@ -433,6 +435,6 @@ class Attempt:
         if ending.next is Next.COMPLETE and not replay.tree.is_closed:
             left = (each.step for each in self._journal.stored.values())
             if unasked := [text_of(step.id) for step in left if step.kind != StepKind.TRY]:
-                message = "%s did not ask for %d of its stored steps, such as %r"
+                message = "%s did not replay %d of its stored steps, such as %r"
                 _logger.warning(message, self, len(unasked), unasked[0])
         replay.end(ending)

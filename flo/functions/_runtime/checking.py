@@ -133,7 +133,10 @@ class Check:
         if function is None:
             return "blocks", "the app no longer has this function"
         if run.version > function.version:
-            return "blocks", f"it needs version {run.version}, and the code has {function.version}"
+            return (
+                "blocks",
+                f"the run needs version {run.version}, and the code has {function.version}",
+            )
         task = await self._task(run.run)
         if task is None:
             return None
@@ -155,7 +158,7 @@ class Check:
         except TimeoutError:
             if not limit.expired():
                 raise
-            return "unknown", f"its code outside of steps took longer than {REPLAY_S:g} s"
+            return "unknown", f"replaying the code outside of steps took longer than {REPLAY_S:g} s"
 
     async def _verdict(
         self, function: Function[Any, Any], task: wire.Task

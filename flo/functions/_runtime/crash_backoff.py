@@ -17,7 +17,7 @@ async def crash_delay_ms(gateway: Gateway, task: Task, settings: Settings) -> in
     """The rest of the backoff after a lost lease. The cluster makes such a run ready at once."""
     body = RunGet(gateway.namespace, task.run, whole=True)
     run: RunDetails = await insist(partial(gateway.ask, body, slot_of_id(task.run)))
-    assert run.summary is not None, "the read does not wait"
+    assert run.summary is not None, "the run's summary is missing from the response"
     if not run.notes or run.notes[-1].kind != b"lost":
         return 0
     ms = backoff_ms(settings.backoff_first_ms, settings.backoff_max_ms, task.failures, task.run)

@@ -100,7 +100,12 @@ class _Search:
             except FloError as error:
                 if not has_warned:
                     name, has_warned = self._function.name, True
-                    _logger.warning("failed runs of %r are not searched now: %s", name, error)
+                    _logger.warning(
+                        "cannot list the failed runs of %r for its on_failure handler, retrying: "
+                        "%s",
+                        name,
+                        error,
+                    )
             await asyncio.sleep(LOOK_S)
 
     async def prepare(self) -> None:
@@ -168,7 +173,7 @@ class _Search:
 
     async def _handle(self, run: wire.RunSummary) -> None:
         gateway, handler = self._gateway, self._function._on_failure
-        assert handler is not None, "only such functions are searched"
+        assert handler is not None, "the function must have an on_failure handler"
         own = gateway.new_start(handler.name, None, key=_key_of(run)).run
         try:
             await gateway.ask(wire.RunGet(gateway.namespace, own), slot_of_id(own))

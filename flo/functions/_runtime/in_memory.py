@@ -298,7 +298,7 @@ class InMemoryGateway(Gateway):
         replaced = self.calls if name in self.calls else self._replaced
         if name not in replaced:
             if real is None:
-                raise ValidationError(f"{name!r} is called by name: give its result in calls=")
+                raise ValidationError(f"{name!r} is called by name: pass its result in calls=")
             return real
         code = _stand_in(replaced[name])
 
@@ -354,14 +354,14 @@ class InMemoryGateway(Gateway):
             options = {StepKind.RECEIVE.value: "messages=", StepKind.EVENT.value: "events="}
             names = sorted({text_of(step.name) for step in waits if step.kind in options})
             given = " or ".join(sorted({options[s.kind] for s in waits if s.kind in options}))
-            raise ValidationError(f"the run would wait for ever for {names}: give it {given}")
+            raise ValidationError(f"the run would wait forever for {names}: pass {given}")
         self._now_ms = min(times)
 
     def _take(self, run: InMemoryRun) -> asyncio.Task[None]:
         if run.continuations > _CONTINUATIONS_MAX:
             raise ValidationError(
-                f"the run has continued as new more than {_CONTINUATIONS_MAX} times: give it an"
-                " input or a message with which it ends"
+                f"the run has continued as new more than {_CONTINUATIONS_MAX} times: pass an "
+                "input or a message that lets it end"
             )
         if run.blocks >= _BLOCKS_MAX:
             error = None if run.attempt is None else run.attempt.error

@@ -437,7 +437,7 @@ class Journal:
         first = next(iter(self._unsettled), None)
         page = await self.read(first)
         summary, first = page.summary, first or 0
-        assert summary is not None, "the read does not wait"
+        assert summary is not None, "the run's summary is missing from the response"
         ended: list[tuple[int, int, wire.Step]] = []
         for number in list(self._unsettled):
             if number >= first + len(page.steps):
@@ -464,7 +464,7 @@ class Journal:
     async def _own_priority(self) -> int:
         if self._priority is None:
             summary = (await self.read()).summary
-            assert summary is not None, "the read does not wait"
+            assert summary is not None, "the run's summary is missing from the response"
             self._priority = summary.priority
         return self._priority
 
@@ -522,7 +522,9 @@ class Journal:
                 if has_emit and letter.may_listen(gateway):
                     break
                 if letter.event is not None:
-                    assert triggers is not None, "they are read before a batch with an emit"
+                    assert triggers is not None, (
+                        "triggers must be loaded before a batch that emits an event"
+                    )
                     event = gateway.events.with_starts(letter.event, triggers)
                     letter, has_emit = letter_of(letter.name, gateway.events.append_of(event)), True
                 size += letter.size

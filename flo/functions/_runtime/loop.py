@@ -123,7 +123,7 @@ class WorkerLoop:
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) and self._failure is None:
-            _logger.error("stopped working: %s", error)
+            _logger.error("the worker stopped working: %s", error)
             self._failure = error
             self.stop()
 

@@ -63,7 +63,7 @@ class Matcher:
         if stored is None or stored == mark or self._is_accepted(DIFFERS, entry.number):
             return None
         if not is_same_code(stored.code, mark.code):
-            asked = f"for {_code(mark)} in its place"
+            asked = f"for {_code(mark)} instead"
         elif stored.digest != mark.digest:
             asked = f"for {_code(mark) or text_of(entry.step.name)} with other arguments"
         else:
@@ -92,8 +92,10 @@ class Matcher:
             if may_come and path not in instead:
                 continue
             new_id = instead.get(path) or next(iter(instead.values()), None)
-            asked = f"asks for the new step {text_of(new_id)} first" if new_id else "leaves it out"
-            more = f" ({len(left)} stored steps are not asked for)" if len(left) > 1 else ""
+            asked = (
+                f"asks for the new step {text_of(new_id)} first" if new_id else "skips that step"
+            )
+            more = f" ({len(left)} stored steps were not replayed)" if len(left) > 1 else ""
             text = f"the run has stored {self._describe(entry)}, and the code {asked}{more}"
             return Mismatch(UNASKED, entry.number or 0, text, bool(new_id))
         return None
@@ -108,7 +110,9 @@ class Matcher:
 
     def reason(self, mismatch: Mismatch) -> str:
         effect = (
-            "gives the code its result" if mismatch.family == DIFFERS else "lets the code continue"
+            "returns its stored result to the code"
+            if mismatch.family == DIFFERS
+            else "lets the code continue"
         )
         return (
             f"{mismatch.text}. Deploy matching code, keep the old steps for old runs with"
@@ -121,7 +125,10 @@ class Matcher:
         self._journal.marks.put(mismatch.number, None)
         if self.found is None:
             self.found = mismatch
-            text = f"{mismatch.text}. It gets the stored result; edition 2 would block the run"
+            text = (
+                f"{mismatch.text}. The code receives the stored result; edition 2 would block the "
+                "run"
+            )
             _logger.warning("run %s: %s", format_id(self._run), text)
             self._journal.notes += (Note(b"mismatch", cut(text, TEXT_BYTES_MAX)),)
 

@@ -96,7 +96,7 @@ class Ownership:
         self._claims: dict[int, list[_Claim]] = {}
         for each in functions:
             own = owner_in(each._about)
-            assert own is not None, "a function belongs to an app"
+            assert own is not None, "a function must belong to an app"
             for partition in gateway.partitions_of(each):
                 self._claims.setdefault(partition, []).append(_Claim(each, own))
 
@@ -194,7 +194,7 @@ class Ownership:
             elif not holders:
                 due += [claim] * _stays_vacant(claim)
             elif claim.is_foreign and claim.has_defined and self._is_first(peers, holders):
-                self._tell_of_other_app(claim, holders, "this app keeps its definition")
+                self._tell_of_other_app(claim, holders, "this app's definition stays in effect")
                 due.append(claim)
             else:
                 self._yield(claim, holders)
@@ -264,10 +264,11 @@ class Ownership:
         if not any(each.is_certain for each in holders):
             return
         if claim.is_foreign:
-            self._tell_of_other_app(claim, holders, "its definition stays")
+            self._tell_of_other_app(claim, holders, "the other app's definition stays in effect")
         elif self._is_news(claim):
             _logger.info(
-                "%r keeps the definition of %s while a worker has it; this one has version %d",
+                "function %r keeps the definition of %s while a worker serves it; this worker "
+                "has version %d",
                 claim.function.name,
                 _words(claim.stored),
                 claim.own.version,
@@ -275,7 +276,7 @@ class Ownership:
 
     def _tell_of_other_app(self, claim: _Claim, holders: Sequence[Peer], outcome: str) -> None:
         if self._is_news(claim):
-            effect = f"{outcome}, and the workers of both apps take the runs"
+            effect = f"{outcome}, and the workers of both apps execute the runs"
             _logger.error("%s; %s. %s", _conflict(claim, holders), effect, _REMEDY)
 
     def _is_news(self, claim: _Claim) -> bool:
@@ -290,7 +291,7 @@ class Ownership:
                 raise ConflictError(message, reason=Reason.CONDITION_FAILED, ran=Ran.NO)
 
 
-_REMEDY = "Give one function another name=, use another namespace, or stop the other app"
+_REMEDY = "Rename one function with name=, use another namespace, or stop the other app"
 
 
 def _needs_name(claim: _Claim) -> bool:
@@ -307,13 +308,14 @@ def _stays_vacant(claim: _Claim) -> bool:
 
 
 def _words(owner: Owner | None) -> str:
-    assert owner is not None, "only the definition of an app is disputed"
+    assert owner is not None, "a conflicting definition must belong to an app"
     return f"version {owner.version} of the app {owner.app!r}"
 
 
 def _conflict(claim: _Claim, holders: Sequence[Peer]) -> str:
-    assert claim.stored is not None, "only the definition of an app is disputed"
+    assert claim.stored is not None, "a conflicting definition must belong to an app"
     return (
-        f"the function {claim.function.name!r} of the app {claim.own.app!r} has the name of one of"
-        f" the app {claim.stored.app!r}, which the worker {text_of(holders[0].id)} serves"
+        f"the function {claim.function.name!r} of the app {claim.own.app!r} has the same name as "
+        f"a function of the app {claim.stored.app!r}, which the worker {text_of(holders[0].id)} "
+        "serves"
     )

@@ -54,9 +54,7 @@ class WorkerRegistration:
                     is_known = True
             except FloError as error:
                 if not is_cut_off:
-                    _logger.warning(
-                        "the cluster takes no heartbeat; the worker continues: %s", error
-                    )
+                    _logger.warning("could not send a heartbeat; the worker continues: %s", error)
                 is_cut_off = True
             else:
                 is_cut_off = False
@@ -73,7 +71,7 @@ class WorkerRegistration:
         except NotFoundError:
             return False
         if answer.state == _DRAINING and not self._is_stopping():
-            _logger.info("the worker is drained: it finishes what it has begun, and stops")
+            _logger.info("the worker is drained: it finishes its work in progress, and stops")
             drain()
         return True
 
@@ -109,7 +107,9 @@ class Presence(WorkerRegistration):
                     for each in await gateway.functions(partition):
                         if (lack := self._lack(function_of([each]))) not in said:
                             said.add(lack)
-                            _logger.warning("%s: they wait for a worker that has it", lack)
+                            _logger.warning(
+                                "%s: these runs wait for a worker with matching code", lack
+                            )
             await asyncio.sleep(WARN_EVERY_S)
 
     def _lack(self, wanted: FunctionInfo) -> str | None:

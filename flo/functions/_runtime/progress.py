@@ -120,5 +120,5 @@ def _number_of(entry: "Entry") -> int:
 
 def _stored_ms(entry: "Entry") -> int:
     step = entry.step
-    assert isinstance(step, Step), "it was loaded"
+    assert isinstance(step, Step), "the step must have been loaded from the run's history"
     return step.ended_ms if step.kind in _AT_ONCE else step.began_ms

@@ -146,8 +146,8 @@ class Fold:
                     self._projection._state.verify(values[key], data, f"the state of {key!r}")
                 if len(data) > STATE_BYTES_MAX:
                     raise ValidationError(
-                        f"the state of {key!r} has {len(data)} bytes: at most {STATE_BYTES_MAX}."
-                        " Split it with key="
+                        f"the state of {key!r} has {len(data)} bytes: at most {STATE_BYTES_MAX} "
+                        "allowed. Split it with key="
                     )
             except ValidationError as error:
                 # Any event may have spoilt it: half of them are tried again.

@@ -64,7 +64,7 @@ class Runner:
     async def _serve(self) -> None:
         stored = await self._projections.find(self._name)
         if stored is None or stored.definition != self._projection._definition:
-            return self._say("was deleted" if stored is None else "has another definition now")
+            return self._say("was deleted" if stored is None else "has been redefined")
         if stored.progress.is_paused:
             return None
         # Also after an outage: the new lease refuses a commit that may still be on its way.
@@ -182,7 +182,7 @@ class Runner:
         cause = stuck.__cause__ or stuck
         error = text_of(cut(f"{stuck}: {text_of(describe(cause))}", _ERROR_BYTES_MAX))
         is_new = error != stored.progress.error
-        message = "the projection %r stops at %s; it is tried again"
+        message = "the projection %r is stuck at %s; retrying"
         _logger.error(message, self._name, error, exc_info=cause if is_new else None)
         if not is_new:
             return stored

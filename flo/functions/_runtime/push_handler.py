@@ -40,7 +40,7 @@ class _RefusalError(Exception):
 
 
 def _over() -> _RefusalError:
-    return _RefusalError(409, "TASK_OVER", "this task has been served, or is being served")
+    return _RefusalError(409, "TASK_OVER", "this task was already executed, or is being executed")
 
 
 class Route:
@@ -78,16 +78,24 @@ class Route:
 
     async def _admit(self, scope: Message, receive: Receive) -> pushing.TaskNotification:
         if scope["method"] != "POST":
-            raise _RefusalError(405, "METHOD_NOT_ALLOWED", "Flo's engine posts tasks to this URL")
+            raise _RefusalError(
+                405,
+                "METHOD_NOT_ALLOWED",
+                "this URL accepts only POST requests, with tasks from Flo's engine",
+            )
         body = await _body(receive)
         if self._key is not None:
             given = dict(scope["headers"]).get(pushing.SIGNATURE_HEADER.encode(), b"")
             if flaw := pushing.flaw_of_signature(text_of(given), self._key, body, time.time()):
                 raise _RefusalError(401, "SIGNATURE_INVALID", flaw)
         if (notice := pushing.notice_of(body)) is None:
-            raise _RefusalError(400, "VALIDATION_ERROR", "the body names no task of Flo's engine")
+            raise _RefusalError(
+                400, "VALIDATION_ERROR", "the request body is not a valid task from Flo's engine"
+            )
         if notice.namespace != (own := text_of(self._gateway.namespace)):
-            message = f"this endpoint serves the namespace {own!r}: give each namespace its own URL"
+            message = (
+                f"this endpoint serves the namespace {own!r}: use a separate URL for each namespace"
+            )
             raise _RefusalError(404, "FUNCTION_NOT_FOUND", message)
         return notice
 
@@ -190,7 +198,7 @@ async def _body(receive: Receive) -> bytes:
         message = await receive()
         body += message.get("body", b"")
         if len(body) > pushing.NOTICE_BYTES_MAX:
-            text = f"a call of Flo's engine has at most {pushing.NOTICE_BYTES_MAX} bytes"
+            text = f"a request from Flo's engine may have at most {pushing.NOTICE_BYTES_MAX} bytes"
             raise _RefusalError(413, "TOO_LARGE", text)
         if not message.get("more_body"):
             return bytes(body)

@@ -30,7 +30,9 @@ def encoded(replay: "Replay", codec: Codec[Any], value: object, what: str) -> by
 def reject(replay: "Replay", error: ValidationError) -> NoReturn:
     """Fails the run without a rollback, since the code is at fault and not the work."""
     if replay.matcher.is_behind:
-        replay.block(f"the code is refused before it has asked for all stored steps: {error}")
+        replay.block(
+            f"the code raised a validation error before it had replayed all stored steps: {error}"
+        )
     if not replay.tree.is_closed and replay.failure is None:
         replay.refusal = error
     replay.refuse(error)
@@ -55,9 +57,9 @@ def check_lock(key: str) -> None:
         kind, _, name = key.partition(":")
         refuse(
             ValidationError(
-                f"client.{kind}({name!r}) is taken outside a step, so a wait or a deploy would free"
-                " it between two steps: take it inside one step, or give the function"
-                " concurrency=1 and a key="
+                f"client.{kind}({name!r}) is acquired outside a step, so a wait or a deploy would "
+                "release it between two steps: acquire it inside one step, or set concurrency=1 "
+                "and key= on the function"
             )
         )
         raise asyncio.CancelledError
@@ -73,6 +75,6 @@ def verify_options(function: "Function[Any, Any]", rules: "StepOptions") -> None
     }
     if ignored := [f"{name}=" for name in function._run_options if not is_kept.get(name)]:
         raise ValidationError(
-            f"a step would ignore {', '.join(ignored)} of the function {function.name}: use"
-            f" ctx.call({function.name}, ...), or give the step a plain function"
+            f"a step would ignore {', '.join(ignored)} of the function {function.name}: use "
+            f"ctx.call({function.name}, ...), or pass a plain function"
         )

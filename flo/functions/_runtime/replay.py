@@ -193,8 +193,8 @@ class Replay:
         if branch.is_shuffled:
             self.refuse(
                 ValidationError(
-                    "asyncio.as_completed starts coroutines in another order in each replay, so"
-                    " they would get each other's steps: give it tasks from asyncio.create_task"
+                    "asyncio.as_completed starts coroutines in a different order in each replay, "
+                    "so they would get each other's steps: pass it tasks from asyncio.create_task"
                 )
             )
         return branch
@@ -310,7 +310,9 @@ class Replay:
 
     def continue_as_new(self, value: object) -> NoReturn:
         self.check_open()
-        assert self.encode_input is not None, "only the function's own code has a context"
+        assert self.encode_input is not None, (
+            "continue_as_new must be called from the function's own code"
+        )
         data = self.encode_input(value)
         if self.matcher.is_behind and self.block_if_behind(has_ended=True):
             raise asyncio.CancelledError  # The next round would repeat the stored steps.
@@ -585,6 +587,6 @@ class Replay:
 
 def too_many_steps(count: int) -> ValidationError:
     return ValidationError(
-        f"a run of {count} steps: at most {STEPS_MAX}. Do more in each step, or go on with"
-        " ctx.continue_as_new"
+        f"a run of {count} steps: at most {STEPS_MAX} allowed. Do more in each step, or restart "
+        "with ctx.continue_as_new"
     )

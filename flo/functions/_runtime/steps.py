@@ -174,7 +174,9 @@ async def _try(
             replay.refuse(error)
         return replay.finish(build(NewStep, (*place, _DONE, output, took_ms, b"", False)))
     run = replay.task.run
-    _logger.warning("run %s: try %d of %r failed", format_id(run), tries, name, exc_info=failure)
+    _logger.warning(
+        "run %s: attempt %d of step %r failed", format_id(run), tries, name, exc_info=failure
+    )
     if outer is not None and replay.journal.rollback is None:
         _keep_traceback(replay, outer.scope, name, failure)
     text, is_final = describe(failure), tries >= rules.attempts or is_permanent(failure)

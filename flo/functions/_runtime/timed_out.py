@@ -106,7 +106,7 @@ class Timeouts:
 
     async def is_marked(self) -> bool:
         """Whether any worker runs timed-out code of this run or its key. Raises FloError."""
-        assert self._rules is not None, "`may_be_marked` comes first"
+        assert self._rules is not None, "`may_be_marked` must be called before `is_marked`"
         host, scope = self._host, markers.scope_of(self._task, self._rules)
         if any(marker.startswith(scope) for marker in host.timed_out.markers):
             return True
@@ -139,7 +139,7 @@ class Timeouts:
                 call.add_done_callback(self._unwound)
         if self._host.timed_out.add(calls):
             waits = "" if self._rules is None else "; further attempts wait for it"
-            _logger.warning("%s goes on after its timeout%s", self, waits)
+            _logger.warning("%s is still running after its timeout%s", self, waits)
 
     def _unwound(self, _: object) -> None:
         self.is_hung = False
@@ -162,7 +162,12 @@ class Timeouts:
                 except NotConnectedError:
                     return
                 except FloError as error:
-                    _logger.warning("other workers do not learn that %s goes on: %s", self, error)
+                    _logger.warning(
+                        "could not notify other workers that %s is still running after its "
+                        "timeout: %s",
+                        self,
+                        error,
+                    )
                 marked.set()
             if marker in own:
                 with suppress(FloError):  # Then it expires.

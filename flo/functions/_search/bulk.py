@@ -57,16 +57,16 @@ class BulkOperation(ABC):
         """Raises ValidationError."""
         if wanted == RunFilter():
             raise ValidationError(
-                f"no filter says which runs to {self._VERB}: give a function, states, a key, labels"
-                f" or a time. For all runs, give the states {names_of(self._USUAL)}"
+                f"no filter says which runs to {self._VERB}: pass a function, states, a key, "
+                f"labels or a time. For all runs, pass the states {names_of(self._USUAL)}"
             )
         if wrong := wanted.states & ~self._POSSIBLE:
             raise ValidationError(
-                f"cannot {self._VERB} runs that are {names_of(wrong)} by a filter: give states"
-                f" among {names_of(self._POSSIBLE)}"
+                f"cannot {self._VERB} runs that are {names_of(wrong)} by a filter: pass states "
+                f"among {names_of(self._POSSIBLE)}"
             )
         if not isinstance(dry_run, bool):
-            raise ValidationError(f"dry_run of {dry_run!r:.80}: give True or False")
+            raise ValidationError(f"invalid dry_run {dry_run!r:.80}: expected True or False")
         self._gateway = gateway
         self._wanted = wanted._replace(states=wanted.states or self._USUAL)
         self._dry_run = dry_run
@@ -79,7 +79,7 @@ class BulkOperation(ABC):
 
     async def run(self, on_progress: Callable[[BulkResult], object] | None) -> BulkResult:
         if on_progress is not None and not callable(on_progress):
-            raise ValidationError(f"on_progress of {on_progress!r:.80}: give a function")
+            raise ValidationError(f"invalid on_progress {on_progress!r:.80}: expected a function")
         position: Position | None = Position()
         while position is not None:
             position = await self.page(position, PAGE_RUNS)

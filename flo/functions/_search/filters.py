@@ -85,7 +85,9 @@ def mask_of(states: Iterable[str]) -> int:
     wanted = [states] if isinstance(states, str) else list(states)
     for each in wanted:
         if each not in FILTER_STATES:
-            raise ValidationError(f"state of {each!r}: give one of {', '.join(FILTER_STATES)}")
+            raise ValidationError(
+                f"invalid state {each!r}: expected one of {', '.join(FILTER_STATES)}"
+            )
     return sum(1 << number for number, state in enumerate(FILTER_STATES) if state in wanted)
 
 
@@ -99,7 +101,7 @@ def unix_ms(name: str, at: int | datetime) -> int:
         return round(at.timestamp() * 1_000_000) // 1000
     if type(at) is not int:
         raise ValidationError(
-            f"{name} of {at!r:.80}: give a datetime, or unix milliseconds as an int"
+            f"{name} of {at!r:.80}: expected a datetime, or unix milliseconds as an int"
         )
     return at
 
@@ -109,7 +111,7 @@ def _time_ms(name: str, at: int | datetime | None) -> int:
         return 0
     if not TIME_MS_MIN <= (at_ms := unix_ms(name, at)) <= TIME_MS_MAX:
         raise ValidationError(
-            f"{name} of {at!s:.80}: give a time from 1974 to 9999. A number is unix milliseconds,"
-            " not seconds"
+            f"{name} of {at!s:.80}: expected a time from 1974 to 9999. A number is unix "
+            "milliseconds, not seconds"
         )
     return at_ms

@@ -77,14 +77,15 @@ async def save_snapshot(entity: Entity, version: int, state: object) -> str:
     encoded = codec_of(Any).encode(state, "the state")
     if len(encoded) > STATE_BYTES_MAX:
         raise ValueTooLargeError(
-            f"the state has {len(encoded)} bytes: at most {STATE_BYTES_MAX}. Store it elsewhere,"
-            " and save its key"
+            f"the state has {len(encoded)} bytes: at most {STATE_BYTES_MAX} allowed. Store it "
+            "elsewhere, and save its key"
         )
     if (info := await entity.info()) is None:
         raise entity.missing()
     if version > info.version:
         raise ValidationError(
-            f"a snapshot of version {version}: the entity {entity.id!r} is only at {info.version}"
+            f"cannot save a snapshot of version {version}: the entity {entity.id!r} is only at "
+            f"version {info.version}"
         )
     now_ms = entity.gateway.now_ms()
     snapshot_id = "s" + new_event_id(now_ms)[1:]

@@ -51,7 +51,9 @@ class _AppendLock:
         async with self._lock:
             if self._outage is not known:
                 raise UnavailableError(
-                    f"not appended, as the append before it has failed: {self._outage}", ran=Ran.NO
+                    "the event was not appended, because the previous append failed: "
+                    f"{self._outage}",
+                    ran=Ran.NO,
                 )
             try:
                 yield
@@ -78,7 +80,7 @@ async def append(
 ) -> Appended:
     """`kind` is the entity's type, and `sift` as for an emit. Raises ConflictError."""
     if event.name == TOMBSTONE:
-        raise ValidationError(f"event name {TOMBSTONE!r}: only the entity's deletion appends that")
+        raise ValidationError(f"event name {TOMBSTONE!r} is reserved for the entity's deletion")
     if kind is not None:
         name_of("entity type", kind)
     return await Append(entity, event, kind, expected, sift).run()
@@ -120,7 +122,7 @@ class Append:
             # The event is stored: an error now would make its caller append it again.
             with suppress(FloError):
                 sequence = await (sequences.of(event.id) if is_new else self._search(event.id))
-        assert event.entity is not None, "it is the record of an entity"
+        assert event.entity is not None, "the record must belong to an entity"
         return Appended(event.id, event.entity.version, sequence, runs_of(event), not is_new)
 
     async def _commit(self) -> tuple[Event, bool]:
@@ -164,8 +166,8 @@ class Append:
             )
         if self._expected not in (None, old.version):
             raise ConflictError(
-                f"version conflict: the entity {entity.id!r} is at version {old.version}, not"
-                f" {self._expected}. Read its new events, then decide again",
+                f"version conflict: the entity {entity.id!r} is at version {old.version}, not "
+                f"{self._expected}. Read its new events, then retry",
                 reason=Reason.CAS_MISMATCH,
                 ran=Ran.NO,
             )
@@ -181,9 +183,9 @@ class Append:
         entity, record = self._entity, encode_event(event)
         if len(record) > RECORD_BYTES_MAX:
             raise ValueTooLargeError(
-                f"the event {event.name!r} has {len(record)} bytes with the {len(event.starts)}"
-                f" runs that it starts: at most {RECORD_BYTES_MAX}. Store its data elsewhere, and"
-                " pass its key"
+                f"the event {event.name!r} has {len(record)} bytes with the {len(event.starts)} "
+                f"runs that it starts: at most {RECORD_BYTES_MAX} allowed. Store its data "
+                "elsewhere, and pass its key"
             )
         writes = [entity.head_of(info), SystemChange(entity.event_key(info.version), record)]
         if self._key is not None:

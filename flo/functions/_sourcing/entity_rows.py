@@ -80,7 +80,7 @@ class Entity:
 
     def deleted(self) -> EntityDeletedError:
         return EntityDeletedError(
-            f"the entity {self.id!r} is deleted, and takes nothing more: use another id",
+            f"the entity {self.id!r} is deleted, and accepts no more writes: use another id",
             reason=Reason.CAS_MISMATCH,
             ran=Ran.NO,
         )

@@ -54,7 +54,9 @@ class Feed:
             if not (name := name_in(record)) or not self._fits(name):
                 continue
             if (event := event_of(record)) is None:
-                _logger.warning("record %d-%d of @events is no event, and is skipped", *record.id)
+                _logger.warning(
+                    "record %d-%d of @events is not a valid event, and is skipped", *record.id
+                )
             else:
                 found.append(Item(record, event, self._key_of(event)))
         return found

@@ -167,8 +167,8 @@ class Projections:
                 return None
             if not rebuild.former_life:
                 raise ConflictError(
-                    f"the definition of {name!r} has changed, so its former states are gone: pause"
-                    " the projection, or let the rebuild end",
+                    f"the definition of {name!r} has changed, so its previous states cannot be "
+                    "restored: pause the projection, or let the rebuild end",
                     reason=Reason.CONDITION_FAILED,
                     ran=Ran.NO,
                 )
@@ -209,8 +209,8 @@ class Projections:
     async def _new(self, definition: Definition) -> StoredProjection:
         if len(await self.all()) >= PROJECTIONS_MAX:
             raise ValidationError(
-                f"a namespace has room for {PROJECTIONS_MAX} projections: delete some, or use"
-                " several namespaces"
+                f"a namespace can have at most {PROJECTIONS_MAX} projections: delete some, or use "
+                "several namespaces"
             )
         now_ms = self.gateway.now_ms()
         return StoredProjection(definition, Progress(rows.new_life(), now_ms, now_ms), 0)
@@ -241,8 +241,8 @@ def check(definition: Definition) -> None:
     name_of("projection name", name)
     if not 0 < len(definition.events) <= PATTERNS_MAX:
         raise ValidationError(
-            f"the projection {name!r} has {len(definition.events)} patterns of events: give 1 to"
-            f' {PATTERNS_MAX}, such as "order.*"'
+            f"the projection {name!r} has {len(definition.events)} event patterns: pass 1 to "
+            f'{PATTERNS_MAX}, such as "order.*"'
         )
     for pattern in definition.events:
         event_name(pattern, is_pattern=True)
@@ -250,7 +250,7 @@ def check(definition: Definition) -> None:
         path_of("the partition key", definition.key)
     if (size := len(rows.encode(definition))) > DEFINITION_BYTES_MAX:
         raise ValidationError(
-            f"the definition of {name!r} has {size} bytes: at most {DEFINITION_BYTES_MAX}"
+            f"the definition of {name!r} has {size} bytes: at most {DEFINITION_BYTES_MAX} allowed"
         )
 
 

@@ -44,13 +44,15 @@ class TopicFilter:
         """Raises ValidationError."""
         given: object = text
         if not isinstance(given, str):
-            raise ValidationError(f"the pattern {given!r:.80}: give a text such as 'order.*'")
+            raise ValidationError(
+                f"invalid pattern {given!r:.80}: expected a string such as 'order.*'"
+            )
         prefixes = (PUBLISHED, EMITTED, ENTITY, APPENDED, SYSTEM)
         self.prefix = next((each for each in prefixes if text.startswith(each)), EMITTED)
         self.rest = text.removeprefix(self.prefix)
         if not self.rest:
             raise ValidationError(
-                f"the pattern {text!r}: give one such as topic:order.* or events:>"
+                f"invalid pattern {text!r}: expected one such as topic:order.* or events:>"
             )
         if text == "system.secret.*":
             self.rest = "secret.>"  # What JavaScript's `patterns.allSecrets()` means.

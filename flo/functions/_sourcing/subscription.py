@@ -30,7 +30,7 @@ class Subscription:
         self._choice = TopicFilter(pattern)
         self._replay = within("replay", replay, 0, REPLAY_MAX)
         if replay and after is not None:
-            raise ValidationError("give either replay or after")
+            raise ValidationError("pass either replay or after, not both")
         self._position: StreamId | None = (
             None if after is None else id_of(within("after", after, 0, 1 << 53))
         )

@@ -15,12 +15,13 @@ class Pattern:
         """Raises ValidationError."""
         if not text.isprintable() or len(text.encode()) > _LENGTH_MAX:
             raise ValidationError(
-                f"the pattern {text!r:.80}: give at most {_LENGTH_MAX} bytes of printable text"
+                f"invalid pattern {text!r:.80}: expected at most {_LENGTH_MAX} bytes of printable "
+                "text"
             )
         parts = text.split(".")
         if ">" in parts[:-1]:
             raise ValidationError(
-                f"the pattern {text!r:.80}: > can only be last; use * for one segment"
+                f"invalid pattern {text!r:.80}: > can only be last; use * for one segment"
             )
         self._is_open = parts[-1] == ">"
         self._parts = parts[:-1] if self._is_open else parts

@@ -113,7 +113,7 @@ def _plain(value: object) -> object:
     if kind not in (bytes, set, frozenset, object):
         with suppress(TypeError, NameError):
             return _shape_of_class(kind).dump(value)
-    raise _expected("plain JSON, or a type that an annotation names", value)
+    raise _expected("plain JSON, or a type declared in an annotation", value)
 
 
 ANY = Shape(_plain, _same)
@@ -210,9 +210,9 @@ def _union(annotation: object, members: list[Shape]) -> Shape:
         reader, back = reading(data)
         if reader is not member and back != member.load(data):
             raise MismatchError(
-                f"a {type(value).__name__} would be read back as a {type(back).__name__}"
-                f" {reprlib.repr(back)}: give the members of the union a Literal field that tells"
-                " them apart"
+                f"a {type(value).__name__} would be read back as a {type(back).__name__} "
+                f"{reprlib.repr(back)}: add a Literal field that distinguishes the members of the "
+                "union"
             )
         return data
 
@@ -334,7 +334,7 @@ def _made(kind: type[Any], arguments: dict[str, object]) -> object:
     try:
         return kind(**arguments)
     except Exception as error:  # The class's own checks.
-        raise MismatchError(f"{kind.__name__} refuses it: {error}") from error
+        raise MismatchError(f"{kind.__name__} rejected the value: {error}") from error
 
 
 def _later_fields(kind: type[Any]) -> dict[str, object]:
@@ -456,7 +456,9 @@ def _model(kind: type[Any], *, restores: bool) -> Shape:
             restoring.mark_unset(model := load(fields), unset)
             return model
         if kind.__base__ is object:
-            raise MismatchError(f"nothing can be read as a {kind.__name__}: name the model's class")
+            raise MismatchError(
+                f"cannot decode a value as {kind.__name__}: annotate it with a concrete model class"
+            )
         try:
             # From text, since a strict model accepts a date as a string only there.
             return kind.model_validate_json(json.dumps(data))

@@ -20,7 +20,7 @@ RULES_MAX = 8
 _ALLOWED = {
     "minute": "0 to 59",
     "hour": "0 to 23",
-    "day-of-month": "a day that one of the months has, or L for the last",
+    "day-of-month": "a day that exists in one of the selected months, or L for the last day",
     "month": "1 to 12, or JAN to DEC",
     "day-of-week": "0 to 7, or SUN to SAT",
 }
@@ -53,7 +53,9 @@ class Cron:
     def __init__(self, rules: str, timezone: str, seconds: str = "") -> None:
         count = rules.count(";") + 1
         if count > RULES_MAX:
-            raise ValidationError(f"{count} cron rules in one schedule: at most {RULES_MAX}")
+            raise ValidationError(
+                f"{count} cron rules in one schedule: at most {RULES_MAX} allowed"
+            )
         plain = [Rule(rule, timezone) for rule in rules.split(";")]
         self.rules: Sequence[Rule | RuleWithSeconds] = plain
         if seconds:
@@ -136,8 +138,8 @@ class RuleWithSeconds:
         terms = [term_of(each, _SECOND) for each in seconds.split(",")]
         if None in terms:
             raise ValidationError(
-                f"cron rule {self.text!r} has a bad second: give 0 to 59; also *, a list (1,3), a"
-                " range (1-5) or a step (*/2)"
+                f"cron rule {self.text!r} has a bad second: expected 0 to 59; also *, a list "
+                "(1,3), a range (1-5) or a step (*/2)"
             )
         self._offsets = sorted({1000 * each for term in terms if term for each in term.values})
 
@@ -162,7 +164,9 @@ class RuleWithSeconds:
 
 def _check_length(rule: str) -> None:
     if len(rule) > RULE_LENGTH_MAX:
-        raise ValidationError(f"cron rule of {len(rule)} characters: at most {RULE_LENGTH_MAX}")
+        raise ValidationError(
+            f"cron rule of {len(rule)} characters: at most {RULE_LENGTH_MAX} allowed"
+        )
 
 
 def _checked(rule: str) -> str:
@@ -171,8 +175,8 @@ def _checked(rule: str) -> str:
     count = len(plain.split())
     if count != 5:
         raise ValidationError(
-            f"cron rule {rule!r}: give five fields (minute, hour, day of month, month, day of"
-            f" week), such as '0 9 * * 1-5', or one of {', '.join(ALIASES)}"
+            f"cron rule {rule!r}: expected five fields (minute, hour, day of month, month, day of "
+            f"week), such as '0 9 * * 1-5', or one of {', '.join(ALIASES)}"
             + ("; there is no field for seconds, use an interval" if count == 6 else "")
             + ("; leave out a year or a command" if count > 5 else "")
             + ("; in place of @every, use an interval" if "@every" in rule else "")
@@ -182,8 +186,8 @@ def _checked(rule: str) -> str:
     except CronSimError as error:
         field = str(error).removeprefix("Bad ")
         raise ValidationError(
-            f"cron rule {rule!r} has a bad {field}: give {_ALLOWED.get(field, 'a number')};"
-            " also *, a list (1,3), a range (1-5) or a step (*/2)"
+            f"cron rule {rule!r} has a bad {field}: expected {_ALLOWED.get(field, 'a number')}; "
+            "also *, a list (1,3), a range (1-5) or a step (*/2)"
         ) from None
     return plain
 
@@ -198,5 +202,6 @@ def _zone_of(name: str) -> tzinfo:
     except (KeyError, ValueError, OSError):
         pass
     raise ValidationError(
-        f"timezone of {name!r:.80}: give a name of the IANA database, such as 'Europe/Berlin'"
+        f"invalid timezone {name!r:.80}: expected a name of the IANA database, such as "
+        "'Europe/Berlin'"
     )

@@ -62,7 +62,9 @@ class FunctionCleanup:
         except StopIteration:
             return None
         except (ConflictError, NotFoundError):
-            assert isinstance(answer, Refusal), "only a refusal is thrown"
+            assert isinstance(answer, Refusal), (
+                "the error must have been caused by an error response"
+            )
         self._work.close()
         return answer
 
@@ -76,7 +78,7 @@ class _Request:
 
 
 def _no_caller() -> NoReturn:
-    raise AssertionError("the node sends the requests")
+    raise AssertionError("this gateway has no connection: the node must send its requests")
 
 
 class _OfflineGateway(Gateway):

@@ -82,11 +82,11 @@ def check_url(url: str) -> None:
 
 
 def _mistake_of(url: object) -> str | None:
-    example = "give one such as https://shop.example/flo"
+    example = "expected a URL such as https://shop.example/flo"
     if not isinstance(url, str) or not url:
         return f"is {url!r:.80}: {example}"
     if len(url) > URL_CHARACTERS_MAX:
-        return f"has {len(url)} characters: at most {URL_CHARACTERS_MAX}"
+        return f"has {len(url)} characters: at most {URL_CHARACTERS_MAX} allowed"
     if not url.isprintable() or " " in url or "\\" in url:
         return "contains a space, a backslash or a control character: percent-encode it"
     try:
@@ -95,7 +95,10 @@ def _mistake_of(url: object) -> str | None:
     except ValueError as error:
         return f"cannot be read ({error!s:.120}): {example}"
     if "@" in parts.netloc:
-        return "contains a user or a password, which would be stored unencrypted: sign the calls"
+        return (
+            "contains a user or a password, which would be stored unencrypted: authenticate with "
+            "a signing key instead"
+        )
     if parts.scheme not in ("http", "https") or not host or port == 0:
         return f"is {url!r:.80}, and needs http or https and a host: {example}"
     if is_link_local(host):

@@ -94,13 +94,17 @@ def event_name(name: str, *, is_pattern: bool = False) -> str:
     if not name.isprintable() or " " in name:
         raise ValidationError(f"event name {name!r}: use no spaces or control characters")
     if "*" in name and not is_pattern:
-        raise ValidationError(f"event name {name!r}: only on= takes patterns; give the whole name")
+        raise ValidationError(
+            f"event name {name!r}: only on= takes patterns; pass the full event name"
+        )
     return name
 
 
 def path_of(what: str, path: object) -> bytes:
     if not isinstance(path, str) or not path.isprintable() or not all(path.split(".")):
-        raise ValidationError(f'{what} of {path!r}: give a field, such as "id" or "customer.id"')
+        raise ValidationError(
+            f'{what} of {path!r}: expected a field, such as "id" or "customer.id"'
+        )
     return name_of(what, path)
 
 
@@ -109,8 +113,8 @@ def new_event(name: str, data: object, now_ms: int, key: str | None = None) -> E
     encoded = codec_of(Any).encode(data, f"the data of {event_name(name)!r}")
     if len(encoded) > EVENT_BYTES_MAX:
         raise ValueTooLargeError(
-            f"the data of {name!r} has {len(encoded)} bytes: at most {EVENT_BYTES_MAX}. Store it"
-            " elsewhere, and pass its key"
+            f"the data of {name!r} has {len(encoded)} bytes: at most {EVENT_BYTES_MAX} allowed. "
+            "Store it elsewhere, and pass its key"
         )
     if key is not None:
         name_of("key", key)
@@ -123,7 +127,9 @@ def checked_metadata(metadata: object) -> dict[str, object]:
         raise ValidationError("metadata must be an object")
     encoded = codec_of(Any).encode(dict(metadata), "metadata") if metadata else b"{}"
     if len(encoded) > METADATA_BYTES_MAX:
-        raise ValidationError(f"metadata of {len(encoded)} bytes: at most {METADATA_BYTES_MAX}")
+        raise ValidationError(
+            f"metadata of {len(encoded)} bytes: at most {METADATA_BYTES_MAX} allowed"
+        )
     return dict(json.loads(encoded))
 
 
@@ -150,14 +156,15 @@ def listen_of(match: Mapping[str, object] | None) -> EventWait:
     fields: object = match
     if not isinstance(fields, Mapping) or len(match) != 1:
         raise ValidationError(
-            f'match of {match!r:.80}: give one field with its value, such as {{"order_id": 7}}'
+            f"invalid match {match!r:.80}: expected one field with its value, such as "
+            f'{{"order_id": 7}}'
         )
     ((path, given),) = match.items()
     value = match_value(json.loads(codec_of(Any).encode(given, f"the match of {path!r}")))
     if value is None or len(value) > MATCH_BYTES_MAX:
         raise ValidationError(
-            f"match of {given!r:.80}: give a number, a bool, or text of at most {MATCH_BYTES_MAX}"
-            " bytes as JSON"
+            f"invalid match {given!r:.80}: expected a number, a bool, or text of at most "
+            f"{MATCH_BYTES_MAX} bytes as JSON"
         )
     return EventWait(b"", path_of("match", path), value)
 
@@ -222,14 +229,14 @@ def decode_event(payload: bytes) -> tuple[Event, object]:
     except (KeyError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"{type(error).__name__}: {error}") from None
     if len(event.data) > DATA_BYTES_MAX - (16 << 10):
-        raise ValueError("its data is too large")
+        raise ValueError("the event's data is too large")
     return event, data
 
 
 def _start_of(fields: dict[str, Any]) -> Start:
     run = parse_id(fields["run"])
     if run is None:
-        raise ValueError("it names a run without an id")
+        raise ValueError("the event lists a run without an id")
     cancel_on = tuple(map(_name, fields.get("cancel_on", ())))
     version, when = _number(fields["version"], U32_MAX), tuple(map(str, fields.get("when", ())))
     with_head = bool(fields.get("with_head"))
@@ -244,17 +251,19 @@ def _metadata(value: object) -> dict[str, object] | None:
     if value is None:
         return None
     if not isinstance(value, dict) or len(_write(value).encode()) > METADATA_BYTES_MAX:
-        raise ValueError(f"its metadata is no object of up to {METADATA_BYTES_MAX} bytes")
+        raise ValueError(
+            f"the event's metadata is not an object of up to {METADATA_BYTES_MAX} bytes"
+        )
     return value
 
 
 def _name(value: object) -> str:
     if not isinstance(value, str) or not 0 < len(value.encode()) <= NAME_BYTES_MAX:
-        raise ValueError(f"{value!r:.80} is no name")
+        raise ValueError(f"{value!r:.80} is not a valid name")
     return value
 
 
 def _number(value: object, most: int) -> int:
     if type(value) is not int or not 0 <= value <= most:
-        raise ValueError(f"{value!r:.80} is no number from 0 to {most}")
+        raise ValueError(f"{value!r:.80} is not a number from 0 to {most}")
     return value

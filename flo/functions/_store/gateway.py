@@ -284,8 +284,8 @@ def name_of_target(target: Target) -> bytes:
     name = getattr(target, "_encoded_name", None)
     if not isinstance(name, bytes):
         raise ValidationError(
-            f"{getattr(target, '__name__', target)!r} is no function of an app: decorate it with"
-            " @app.function, or give a function's name"
+            f"{getattr(target, '__name__', target)!r} is not a function of an app: decorate it "
+            "with @app.function, or pass a function's name"
         )
     return name
 

@@ -17,9 +17,11 @@ def encode_progress(done: object, total: object, message: object) -> bytes:
     for name, number in (("done", done), ("total", 0 if total is None else total)):
         is_fit = isinstance(number, int | float) and 0 <= number < _NUMBER_MAX
         if not is_fit or isinstance(number, bool):
-            raise ValidationError(f"{name} of {number!r:.80}: give a number from 0 to 2**63 - 1")
+            raise ValidationError(
+                f"{name} of {number!r:.80}: expected a number from 0 to 2**63 - 1"
+            )
     if not isinstance(message, str):
-        raise ValidationError(f"message of {message!r:.80}: give a str")
+        raise ValidationError(f"invalid message {message!r:.80}: expected a str")
     short = cut(message, MESSAGE_BYTES_MAX).decode()
     return json.dumps([done, total, short], ensure_ascii=False).encode()
 

@@ -54,10 +54,10 @@ def signature(key: str, body: bytes, now_s: int) -> str:
 
 def flaw_of_signature(given: str, key: str, body: bytes, now_s: float) -> str | None:
     if not given:
-        return "the call is not signed"
+        return "the request is not signed"
     time = given.partition(",")[0].removeprefix("t=")
     if not (time.isascii() and time.isdigit() and len(time) < 20):
-        return "the signature has no time"
+        return "the signature has no timestamp"
     if not hmac.compare_digest(given.encode(), signature(key, body, int(time)).encode()):
         return "the signature does not match the key"
     if abs(now_s - int(time)) > SIGNED_WITHIN_S:

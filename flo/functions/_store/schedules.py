@@ -161,12 +161,12 @@ def check_schedule(schedule: Schedule) -> None:
     within("max_concurrent", schedule.max_concurrent, 0, U32_MAX)
     if len(schedule.input) > INPUT_BYTES_MAX:
         raise ValidationError(
-            f"a schedule's input of {len(schedule.input)} bytes: at most {INPUT_BYTES_MAX}"
+            f"a schedule's input of {len(schedule.input)} bytes: at most {INPUT_BYTES_MAX} allowed"
         )
     if not schedule.cron:
         within("interval in milliseconds", schedule.interval_ms, INTERVAL_MS_MIN, TTL_MS_MAX)
         if schedule.timezone != "UTC":
-            raise ValidationError("an interval has no timezone: leave it out, or give a cron rule")
+            raise ValidationError("an interval has no timezone: leave it out, or pass a cron rule")
         return
     from flo.functions._store.cron import Cron
 
@@ -194,15 +194,17 @@ def schedule_of(every: Duration, timezone: str | None = None) -> Schedule:
     """The schedule of a cron rule, or of a duration of at least a second."""
     zone = "UTC" if timezone is None else timezone
     if not isinstance(zone, str):
-        raise ValidationError(f"timezone of {zone!r}: give a name, such as 'Europe/Berlin'")
+        raise ValidationError(
+            f"invalid timezone {zone!r}: expected a name, such as 'Europe/Berlin'"
+        )
     if amount_of(every) is not None and not isinstance(every, bool):
         schedule = Schedule(interval_ms=span_ms("every", every, 1000), timezone=zone)
     elif isinstance(every, str) and (len(every.split()) > 2 or "@" in every):
         return cron_schedule(every, timezone)
     else:
         raise ValidationError(
-            f"every of {every!r:.80}: give a duration such as '5m', or a cron rule such as"
-            " '0 9 * * 1-5'"
+            f"invalid every {every!r:.80}: expected a duration such as '5m', or a cron rule such "
+            "as '0 9 * * 1-5'"
         )
     check_schedule(schedule)
     return schedule
@@ -212,7 +214,8 @@ def check_name(function: bytes) -> None:
     """Raises ValidationError if the name leaves no room for that of its schedule."""
     if len(function) > FUNCTION_BYTES_MAX:
         raise ValidationError(
-            f"function name of {len(function)} bytes: at most {FUNCTION_BYTES_MAX} with a schedule"
+            f"function name of {len(function)} bytes: at most {FUNCTION_BYTES_MAX} are allowed "
+            "for a function with a schedule"
         )
 
 

@@ -60,8 +60,8 @@ def check_name(name: object) -> str:
     """Raises ValidationError."""
     if not _is_name(name):
         raise ValidationError(
-            f"a secret's name has 1 to {SECRET_NAME_BYTES_MAX} ASCII letters, digits, _ and -, with"
-            " single dots between them, such as STRIPE_KEY"
+            f"a secret's name must have 1 to {SECRET_NAME_BYTES_MAX} ASCII letters, digits, _ and "
+            "-, with single dots between them, such as STRIPE_KEY"
         )
     return cast(str, name)
 
@@ -71,7 +71,9 @@ def declared(secrets: str | Iterable[str]) -> tuple[str, ...]:
     names = [secrets] if isinstance(secrets, str) or not isinstance(secrets, Iterable) else secrets
     found = tuple(dict.fromkeys(map(check_name, names)))
     if len(found) > DECLARED_MAX:
-        raise ValidationError(f"a function with {len(found)} secrets: at most {DECLARED_MAX}")
+        raise ValidationError(
+            f"a function with {len(found)} secrets: at most {DECLARED_MAX} allowed"
+        )
     return found
 
 
@@ -157,9 +159,11 @@ def _encoded(what: str, text: object, bytes_max: int) -> bytes:
         raise ValidationError(f"a secret's {what} must be text, not {type(text).__name__}")
     data = text.encode(errors="replace")
     if len(data) > bytes_max:
-        raise ValidationError(f"a secret's {what} of {len(data)} bytes: at most {bytes_max}")
+        raise ValidationError(
+            f"a secret's {what} of {len(data)} bytes: at most {bytes_max} allowed"
+        )
     if data.decode() != text:
-        raise ValidationError(f"a secret's {what} must be valid Unicode: give bytes as base64")
+        raise ValidationError(f"a secret's {what} must be valid Unicode: encode bytes as base64")
     return data
 
 

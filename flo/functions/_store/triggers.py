@@ -83,7 +83,8 @@ async def may_follow(gateway: Gateway, function: bytes, trigger: StreamTrigger) 
 def _check(trigger: StreamTrigger) -> None:
     if len(trigger.namespace) > NAMESPACE_BYTES_MAX or 0 in trigger.namespace:
         raise ValidationError(
-            f"namespace of a trigger: at most {NAMESPACE_BYTES_MAX} bytes, and no NUL"
+            f"the namespace of a trigger must have at most {NAMESPACE_BYTES_MAX} bytes, and no "
+            "NUL byte"
         )
     encode_key(trigger.namespace, trigger.stream, "stream of a trigger")
     within("batch_size", trigger.batch_size, 1, BATCH_SIZE_MAX)

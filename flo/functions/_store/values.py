@@ -200,8 +200,8 @@ def text_of(data: bytes) -> str:
 def within_limit(what: str, data: bytes) -> bytes:
     if len(data) > DATA_BYTES_MAX:
         raise ValueTooLargeError(
-            f"{what} has {len(data)} bytes: at most {DATA_BYTES_MAX}. Store the data elsewhere, and"
-            " pass its key"
+            f"{what} has {len(data)} bytes: at most {DATA_BYTES_MAX} allowed. Store the data "
+            "elsewhere, and pass its key"
         )
     return data
 
@@ -211,4 +211,4 @@ def _invalid(what: str, error: Exception) -> ValidationError:
         return ValidationError(f"{what}{f' at ${error.path}' if error.path else ''}: {error}")
     if isinstance(error, RecursionError):
         return ValidationError(f"{what} is nested too deeply, or contains itself")
-    return ValidationError(f"{what} is no JSON: {error}")
+    return ValidationError(f"{what} is not valid JSON: {error}")

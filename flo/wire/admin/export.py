@@ -60,9 +60,9 @@ def unpack_rows(packed: bytes) -> tuple[Row, ...]:
     try:
         rows = _unpack(packed)
     except ValueError as error:
-        raise unreadable(f"a page of {len(packed)} bytes that holds no rows") from error
+        raise unreadable(f"cannot decode an export page of {len(packed)} bytes") from error
     if not isinstance(rows, tuple):
-        raise unreadable("a page that is no list of rows")
+        raise unreadable("invalid export page: expected a list of rows")
     return cast("tuple[Row, ...]", rows)
 
 
@@ -78,9 +78,15 @@ def unpack_place(packed: bytes) -> Place:
     try:
         place = _unpack(packed)
     except ValueError as error:
-        raise refused(Reason.MALFORMED, "the place to go on from is malformed") from error
+        raise refused(
+            Reason.MALFORMED,
+            "malformed export cursor: pass the previous page's cursor, or restart the export",
+        ) from error
     if not is_place(place):
-        raise refused(Reason.MALFORMED, "there is no such place to go on from")
+        raise refused(
+            Reason.MALFORMED,
+            "invalid export cursor: pass the previous page's cursor, or restart the export",
+        )
     return cast("Place", place)
 
 

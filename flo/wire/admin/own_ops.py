@@ -132,7 +132,7 @@ def _decode_identity(data: bytes, _request: ClusterIdentityRequest) -> ClusterId
     encoded = reader.b16()
     reader.finish()
     if not encoded.isascii():
-        raise unreadable(f"an identity of {len(encoded)} bytes is not ASCII")
+        raise unreadable(f"a cluster identity of {len(encoded)} bytes is not ASCII")
     return ClusterIdentity(encoded.decode())
 
 

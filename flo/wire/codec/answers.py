@@ -68,7 +68,9 @@ def encode_answer(
         return encode_refusal(revision, request_id, answer, extended=extended)
     codec = op.v1 if revision == 1 else op.v2
     if codec is None:
-        raise LocalProtocolError(f"revision {revision} has no {op.name}: it cannot be answered")
+        raise LocalProtocolError(
+            f"protocol revision {revision} has no {op.name}: cannot encode a response"
+        )
     if codec.missing is not None and answer == codec.missing:
         return encode_refusal(revision, request_id, _MISSING, extended=extended)
     encode = codec.encode_result
@@ -125,10 +127,14 @@ def decode_refusal(revision: int, status: int, data: bytes, *, extended: bool) -
     if revision == 1 and not extended:
         return _plain_refusal(known, data)
     if len(data) < _REASON_RAN.size:
-        raise unreadable(f"a refusal of {len(data)} bytes: at least {_REASON_RAN.size} expected")
+        raise unreadable(
+            f"truncated error response of {len(data)} bytes: at least {_REASON_RAN.size} expected"
+        )
     reason, ran = _REASON_RAN.unpack_from(data)
     if reason not in _REASONS or ran not in _RANS:
-        raise unreadable(f"a refusal with the unknown reason {reason} or ran {ran}")
+        raise unreadable(
+            f"an error response has an unknown reason code ({reason}) or `ran` value ({ran})"
+        )
     refusal = Refusal(Reason(reason), Ran(ran), _text(data[_REASON_RAN.size :]))
     if known in (refusal.status, refusal.v1_status):
         return refusal

@@ -72,7 +72,7 @@ def split_payload(data: bytes, at: int, end: int) -> Payload:
         return build(Payload, (namespace, key, value, NO_OPTIONS, None))
     options_at += 2
     if options_at > end or options_at + u16_at(data, options_at - 2) != end:
-        raise unreadable("the options field does not end with the payload")
+        raise unreadable("the options field does not end where the payload ends")
     context = read_own_block(data, options_at, end)
     if context is not None or options_at == end:
         return build(Payload, (namespace, key, value, NO_OPTIONS, context))
@@ -118,7 +118,8 @@ def join_payload(payload: Payload, context: CallContext | None = None) -> bytes:
     except struct.error as error:
         raise LocalProtocolError(
             f"namespace of {len(namespace)}, key of {len(key)}, value of {len(value)}, options of "
-            f"{len(tail)} bytes: one does not fit its length field of 2, 2, 4, 2 bytes"
+            f"{len(tail)} bytes: one is too long (the value must be under 4 GiB, the others under "
+            "64 KiB)"
         ) from error
 
 

@@ -108,7 +108,7 @@ def parse_options(data: bytes, at: int, end: int) -> dict[int, bytes]:
     options: dict[int, bytes] = {}
     while at < end:
         if at + 2 > end:
-            raise unreadable("an option without a length")
+            raise unreadable("truncated option: its length byte is missing")
         stop = at + 2 + data[at + 1]
         if stop > end:
             raise unreadable(f"option 0x{data[at]:02x} is longer than the options field")
@@ -146,7 +146,8 @@ def refuse_transaction(options: Options) -> None:
     """Refuses a transaction id, for operations that do not support transactions."""
     if integer_option(options, TRANSACTION, 8) is not None:
         raise refused(
-            Reason.CONFLICTING_FIELDS, "this operation cannot be part of a transaction: send no id"
+            Reason.CONFLICTING_FIELDS,
+            "this operation cannot be part of a transaction: omit the transaction id",
         )
 
 

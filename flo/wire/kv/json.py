@@ -152,7 +152,7 @@ def _decode_value_v2(data: bytes, _get: KvJsonGet) -> Value:
 
 def _encode_set_version(stored: Stored) -> bytes:
     if stored.version is None:
-        raise LocalProtocolError("v2 answers a JSON set with its version: there is always one")
+        raise LocalProtocolError("a protocol v2 response to a JSON set must include a version")
     return u64(stored.version)
 
 

@@ -44,7 +44,9 @@ def _encode_marked_values(values: Values) -> bytes:
 
 def _encode_values(values: Values) -> bytes:
     if values.next_index is not None:
-        raise LocalProtocolError("v1 cannot continue an mget: answer all of its keys, or refuse it")
+        raise LocalProtocolError(
+            "protocol v1 cannot return a partial mget result: return all keys, or an error"
+        )
     parts = [u32(len(values.entries))]
     for key, found, version, value, _ in values.entries:
         parts += (u8(_FOUND if found else _MISSING), b16(key), u64(version), b32(value))

@@ -55,7 +55,7 @@ def _routing_key(payload: Payload) -> bytes:
 def _read_kind(reader: Reader, expected: int) -> None:
     kind = reader.u8()
     if kind != expected:
-        raise unreadable(f"a transaction answer of kind {kind}: {expected} expected")
+        raise unreadable(f"unexpected transaction response of kind {kind}: {expected} expected")
 
 
 def _decode_begin_v1(payload: Payload, _value_bytes_max: int) -> TxnBegin:
@@ -79,7 +79,7 @@ def _decode_begun_v1(data: bytes, _begin: TxnBegin) -> TxnBegun:
 def _decode_end_v1(kind: type[_E], payload: Payload) -> _E:
     txn = tlv.integer_option(payload.options, tlv.TRANSACTION, 8)
     if txn is None:
-        raise refused(Reason.MALFORMED, "no transaction is named: option 0x09 with 8 bytes does")
+        raise refused(Reason.MALFORMED, "missing transaction id: send it as option 0x09 (8 bytes)")
     return kind(payload.namespace, check_routing_key(_routing_key(payload)) or None, txn)
 
 

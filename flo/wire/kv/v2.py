@@ -191,16 +191,18 @@ def _decode_values(data: bytes, mget: KvMget) -> Values:
     count = reader.u16()
     asked = len(mget.keys)
     if count > asked:
-        raise unreadable(f"{count} keys are answered, {asked} were asked for")
+        raise unreadable(f"the mget response has {count} keys, but {asked} were requested")
     entries = tuple(
         ValueEntry(key, reader.flag(), reader.u64(), reader.b32()) for key in mget.keys[:count]
     )
     next_index = reader.optional_u16()
     reader.finish()
     if next_index is None and count < asked:
-        raise unreadable(f"{count} of {asked} keys are answered, and no index to go on from")
+        raise unreadable(
+            f"the mget response has {count} of {asked} keys, but no index to continue from"
+        )
     if next_index is not None and not 1 <= next_index == count:
-        raise unreadable(f"{count} keys are answered, but the next index is {next_index}")
+        raise unreadable(f"the mget response has {count} keys, but its next index is {next_index}")
     return Values(entries, None if next_index == asked else next_index)
 
 

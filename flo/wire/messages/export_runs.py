@@ -146,16 +146,19 @@ class WholeRun:
         has_ended = head.state >= RunState.COMPLETED
         waits = [step for step in self.steps if step.status == StepStatus.OPEN]
         if has_ended != bool(head.ended_ms):
-            return "a run has 'ended_ms' if it has ended, and only then"
+            return "a run must have 'ended_ms' if and only if it has ended"
         if has_ended and (waits or head.paused):
             return "a run that has ended cannot be paused or have an open step"
         if head.state == RunState.DELAYED and not head.until_ms:
             return "a delayed run needs 'until_ms'"
         if len(self.steps) > terms.STEPS_MAX or len(waits) > terms.WAITS_MAX:
             found = f"the run has {len(self.steps)} steps, {len(waits)} of them open"
-            return f"{found}: at most {terms.STEPS_MAX} and {terms.WAITS_MAX}"
+            return (
+                f"{found}: at most {terms.STEPS_MAX} steps and {terms.WAITS_MAX} open ones are "
+                "allowed"
+            )
         if any(step.kind == StepKind.CALL and not step.child for step in waits):
-            return "an open call needs 'child'"
+            return "an open step of kind 'call' needs the field 'child'"
         if any(len(note[1]) > terms.TEXT_BYTES_MAX and note[0] != EDITED for note in self.notes):
             return f"only a note of the kind 'edited' may have over {terms.TEXT_BYTES_MAX} bytes"
         return ""

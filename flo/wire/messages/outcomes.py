@@ -58,7 +58,9 @@ def check_outcome(outcome: int) -> Outcome:
 def read_retries(reader: Reader) -> Retries:
     retries = Retries(reader.u32(), reader.u32())
     reader.finish()
-    check_range("first pause in milliseconds", retries.first_ms, least=0, most=retries.max_ms)
+    check_range(
+        "initial retry delay in milliseconds", retries.first_ms, least=0, most=retries.max_ms
+    )
     return retries
 
 

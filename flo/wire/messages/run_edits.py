@@ -30,7 +30,9 @@ class Edited(NamedTuple):
 def encode_edit(head: bytes, output: bytes) -> bytes:
     """The data of the order. Raises ValueError."""
     if len(head) > HEAD_BYTES_MAX or b"\n" in head:
-        raise ValueError(f"the head of an edit must be one line of at most {HEAD_BYTES_MAX} bytes")
+        raise ValueError(
+            f"the header of a step edit must be one line of at most {HEAD_BYTES_MAX} bytes"
+        )
     return head + b"\n" + output
 
 

@@ -57,7 +57,10 @@ def _decode_register(payload: Payload, revision: int) -> ActionRegister:
     kind, timeout_ms, attempts = reader.u8(), reader.u32(), reader.u32()
     description = (reader.optional_b16() or b"") if revision == 1 else reader.b16()
     if kind or reader.rest().strip(b"\x00"):
-        message = "WebAssembly and triggers of actions are not served: register type 0 without them"
+        message = (
+            "WebAssembly and triggers of actions are not supported: register the action with "
+            "type 0 (user), without them"
+        )
         raise refused(Reason.OUT_OF_RANGE, message)
     check_length("description or owner", description, DESCRIPTION_BYTES_MAX)
     return ActionRegister(payload.namespace, _action(payload), timeout_ms, attempts, description)
@@ -94,7 +97,9 @@ def _decode_invoke_v1(payload: Payload, _value_bytes_max: int) -> ActionInvoke:
     reader = Reader(payload.value)
     priority, delay_ms = reader.u8(), check_delay_ms(reader.i64())
     if reader.flag():
-        raise refused(Reason.MALFORMED, "an invocation cannot name its caller: send none")
+        raise refused(
+            Reason.MALFORMED, "an action invocation cannot specify a caller: leave that field empty"
+        )
     key = reader.optional_b16() or None
     is_plain = not reader.left or payload.value[-reader.left] > 1
     labels = None if is_plain else reader.optional_b16()

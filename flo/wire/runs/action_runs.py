@@ -32,7 +32,9 @@ def id_of(text: bytes) -> bytes:
     shown = text[:64].decode(errors="replace")
     run = parse_id(shown)
     if run is None:
-        raise refused(Reason.NOT_FOUND, f"no run {shown!r}: an id is r and 26 letters and digits")
+        raise refused(
+            Reason.NOT_FOUND, f"no run {shown!r}: a run id is 'r' followed by 26 letters and digits"
+        )
     return run
 
 
@@ -74,7 +76,7 @@ def kept_key(key: bytes | None) -> bytes:
 
 def run_of(details: RunDetails) -> ActionRun:
     summary = details.summary
-    assert summary is not None, "only a read that waits may lack it"
+    assert summary is not None, "the run's summary is missing from the response"
     is_complete, has_begun = summary.state == RunState.COMPLETED, summary.attempt > 0
     return ActionRun(
         format_id(summary.run).encode(),
@@ -106,7 +108,10 @@ def excess_of(request: ActionComplete) -> str | None:
     """Says what is too long. The run fails with that, as another attempt would end the same."""
     size = request.unread_bytes or len(request.result)
     if size > DATA_BYTES_MAX:
-        return f"result of {size} bytes: at most {DATA_BYTES_MAX}; store it, and return where it is"
+        return (
+            f"result of {size} bytes: at most {DATA_BYTES_MAX} allowed; store the data elsewhere, "
+            "and return its key"
+        )
     if len(request.outcome) > NAME_BYTES_MAX:
-        return f"outcome of {len(request.outcome)} bytes: at most {NAME_BYTES_MAX}"
+        return f"outcome of {len(request.outcome)} bytes: at most {NAME_BYTES_MAX} allowed"
     return None

@@ -100,7 +100,7 @@ def _decode_complete(payload: Payload, _value_bytes_max: int) -> ActionComplete:
     worker, action, run, reader = _read_report(payload)
     outcome, length, result = reader.b16(), reader.u16(), reader.rest()
     if len(result) & U16_MAX != length:  # flo-go lets the length of a longer result overflow.
-        raise unreadable(f"a result of {len(result)} bytes is announced with {length}")
+        raise unreadable(f"the result has {len(result)} bytes, but its declared length is {length}")
     return ActionComplete(payload.namespace, worker, action, run, result, outcome)
 
 

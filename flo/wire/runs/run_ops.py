@@ -75,7 +75,9 @@ class _InNamespace(MsgpackCodec):
         head: tuple[object, ...] = (payload.namespace,)
         fields = head + items_of(unpack(payload.value), "the request")
         if payload.key and self._later:
-            fields += items_of(unpack(payload.key), "the later fields")[: len(self._later)]
+            fields += items_of(unpack(payload.key), "the optional trailing fields")[
+                : len(self._later)
+            ]
         body: Any = self.request.read(fields, "the request")
         for at in self._nested:
             if body[at]:
@@ -174,7 +176,7 @@ _CODECS: Final = dict(_NESTED.values())
 def encode_post(post: Post) -> tuple[int, bytes]:
     """Code and payload of a post, or of a change of a commit. Raises `LocalProtocolError`."""
     if type(post) not in _NESTED:
-        raise LocalProtocolError(f"{type(post).__name__} cannot be posted")
+        raise LocalProtocolError(f"{type(post).__name__} cannot be sent through an outbox")
     code, codec = _NESTED[type(post)]
     return code, join_payload(codec.encode_request(post))
 
@@ -182,10 +184,12 @@ def encode_post(post: Post) -> tuple[int, bytes]:
 def _decode_post(packed: object, value_bytes_max: int) -> Post:
     fields = items_of(packed, "a post")
     if len(fields) != 2 or type(fields[0]) is not int or type(fields[1]) is not bytes:
-        raise refused(Reason.MALFORMED, "a post must be a code and a payload")
+        raise refused(
+            Reason.MALFORMED, "an outbox write must consist of an operation code and a payload"
+        )
     code, data = fields[0], fields[1]
     if code not in _CODECS:
-        raise refused(Reason.MALFORMED, f"operation {code:#x} cannot be posted")
+        raise refused(Reason.MALFORMED, f"operation {code:#x} cannot be sent through an outbox")
     payload = split_payload(data, 0, len(data))
     check_namespace(payload.namespace)
     return cast("Post", _CODECS[code].decode_request(payload, value_bytes_max))

@@ -106,7 +106,7 @@ def _encode_create(request: WorkflowCreate) -> Payload:
 
 def _no_version(payload: Payload) -> bytes:
     if payload.value.strip(b"\x00"):
-        message = "a workflow is disabled and enabled with all its versions: name none"
+        message = "a workflow is disabled and enabled with all its versions: omit the version"
         raise refused(Reason.MALFORMED, message)
     return _workflow(payload)
 
@@ -256,7 +256,9 @@ def _decode_list_runs(payload: Payload, _value_bytes_max: int) -> WorkflowListRu
     reader.finish()
     shown = status[:40].decode(errors="replace")
     if status and shown not in STATUSES:
-        raise refused(Reason.OUT_OF_RANGE, f"status {shown!r}: give one of {', '.join(STATUSES)}")
+        raise refused(
+            Reason.OUT_OF_RANGE, f"status {shown!r}: expected one of {', '.join(STATUSES)}"
+        )
     check_length("search", search, KEY_BYTES_MAX)
     workflow = _workflow(payload) if payload.key else b""
     return WorkflowListRuns(payload.namespace, workflow, limit, status, cursor, search)

@@ -52,7 +52,7 @@ def workflow_of(function: bytes) -> bytes:
 
 def _fields(packed: bytes) -> tuple[object, ...]:
     try:
-        return items_of(unpack(packed), "a stored form") if packed else ()
+        return items_of(unpack(packed), "a stored workflow definition") if packed else ()
     except ProtocolError:
         return ()
 
@@ -109,7 +109,7 @@ def text_of(text: str) -> bytes:
 def run_of(details: RunDetails) -> WorkflowRun:
     """Before its first task, a run has no version here."""
     summary, standing = details.summary, standing_of(details.memo)
-    assert summary is not None, "only a read that waits may lack it"
+    assert summary is not None, "the run's summary is missing from the response"
     status = status_of(summary.state, standing)
     shown = standing or WorkflowMemo(0, "", "start", False, "", "", b"")
     return WorkflowRun(

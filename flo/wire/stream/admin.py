@@ -47,7 +47,7 @@ def _decode_create(payload: Payload, _value_bytes_max: int) -> StreamCreate:
     check_stream(namespace, stream)
     if len(value) not in (0, 4):
         raise refused(
-            Reason.MALFORMED, f"number of partitions of {len(value)} bytes: 0 or 4 expected"
+            Reason.MALFORMED, f"the partition count field has {len(value)} bytes: 0 or 4 expected"
         )
     partitions = int.from_bytes(value, "little") if value else 1
     check_range("number of partitions", partitions, least=1, most=STREAM_PARTITIONS_MAX)

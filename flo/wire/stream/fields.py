@@ -215,7 +215,9 @@ def write_records(records: tuple[StreamRecord, ...], tier_max: int) -> bytes:
     named, name = b"", b"\x00"
     for (timestamp_ms, sequence), payload, headers, partition, tier, stream, _, _ in records:
         if tier > tier_max:
-            raise LocalProtocolError(f"tier {tier} of a record: at most {tier_max} can be said")
+            raise LocalProtocolError(
+                f"storage tier {tier} of a record: at most {tier_max} can be encoded"
+            )
         if stream != named:
             named, name = stream, b"\x01" + b32(stream) if stream else b"\x00"
         try:

@@ -91,7 +91,7 @@ def _decode_create(payload: Payload, _value_bytes_max: int) -> GroupCreate:
     mode = _mode(tlv.exact_option(options, tlv.GROUP_MODE, 1) or 0)
     start, tail = id_option(options, tlv.STREAM_START), tlv.TAIL in options
     if tail and start is not None:
-        message = "a group that starts at an id and at the end: give one of them"
+        message = "a group cannot start both at an id and at the end of the stream: set only one"
         raise refused(Reason.CONFLICTING_FIELDS, message)
     return GroupCreate(*_read_name(payload), mode, start, tail, _settings(options))
 

@@ -191,10 +191,13 @@ def _decode_trim(exactly_one: bool, payload: Payload, _value_bytes_max: int) -> 
     given = [bound for bound in (before, max_len, max_age_s, max_bytes) if bound is not None]
     if not given or (exactly_one and len(given) > 1):
         how_many = "exactly one" if exactly_one else "at least one"
-        message = f"a trim with {len(given)} bounds: give {how_many} of id, length, age, bytes"
+        message = (
+            f"the trim request has {len(given)} bounds: expected {how_many} of id, length, age, "
+            "bytes"
+        )
         raise refused(Reason.CONFLICTING_FIELDS, message)
     if 0 in given or before == (0, 0):
-        raise refused(Reason.OUT_OF_RANGE, "a trim to 0: the bound must be larger")
+        raise refused(Reason.OUT_OF_RANGE, "a trim bound must be greater than 0")
     dry_run = tlv.DRY_RUN in options
     return StreamTrim(namespace, stream, before, max_len, max_age_s, max_bytes, dry_run)
 
@@ -202,7 +205,9 @@ def _decode_trim(exactly_one: bool, payload: Payload, _value_bytes_max: int) -> 
 def _one_of(bound: int | None, other: int | None) -> int | None:
     """A limit with two tags, both known to each revision."""
     if bound is not None and other is not None:
-        raise refused(Reason.CONFLICTING_FIELDS, "a trim with the same bound twice: give it once")
+        raise refused(
+            Reason.CONFLICTING_FIELDS, "the trim request has the same bound twice: send it once"
+        )
     return other if bound is None else bound
 
 

@@ -96,7 +96,7 @@ def test_what_is_wrong_is_told_with_its_line(written: Written) -> None:
         b"".join(lines[1:]): "line 1: expected the header of an export",
         good.replace(b'"v"', '"ü"'.encode("latin-1")): "line 2: the line is not UTF-8",
         good.replace(b'"v"}', b'"v"', 1): "line 2: the line is not JSON",
-        written.data(one, {**two, "ttl": 5}): "line 3: 'ttl' is no field of a key",
+        written.data(one, {**two, "ttl": 5}): "line 3: 'ttl' is not a field of a key",
         written.data(one, {**two, "type": "kee"}): "line 3: 'type' is 'kee': one of",
         written.data(one, {**two, "version": -1}): "line 3: 'version' is -1: an integer from 0 to",
         written.data(one, {**two, "key": ""}): "line 3: 'key' is empty",

@@ -150,7 +150,7 @@ def test_runs_are_cancelled_and_retried_with_progress(live, client, monkeypatch)
         (["cancel", "a", "--dry-run"], "takes no filter or --dry-run"),
         (["cancel", "--since", "soon"], "is not a valid time"),
         (["retry", "--function", "a", "--from-step", "0"], "pass RUN instead"),
-        (["retry", "--state", "completed"], "give states among"),
+        (["retry", "--state", "completed"], "pass states among"),
         (["ls", "a", "--function", "b"], "either FUNCTION or --function"),
     ],
 )

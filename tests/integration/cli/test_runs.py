@@ -117,7 +117,7 @@ def test_a_run_is_followed_paused_and_answered(live: Live, spawn: Spawn) -> None
     follower.says(f"flo run send {run} approval VALUE")
     assert live.text("run", "pause", run) == "paused\n"
     live.text("run", "send", run, "approval", "-", stdin='"Zoë"\r\n'.encode("utf-16"))
-    assert live.json("run", "show", run)["why"] == [f"It is paused: flo run resume {run}"]
+    assert live.json("run", "show", run)["why"] == [f"The run is paused: flo run resume {run}"]
     assert live.text("run", "resume", run) == "resumed\n"
     assert follower.end() == 0
     follower.says('result    "Zoë"')

@@ -123,7 +123,7 @@ async def test_the_client(live_cluster, flo_namespace):
         (run,) = codecs.LIST_RUNS.decode_result(await workflow.list_runs(), request).runs
         assert run.run.decode() == run_id
         assert (await workflow.list_definitions()).endswith(bytes(3))
-        with pytest.raises(flo.ValidationError, match="give one of pending"):
+        with pytest.raises(flo.ValidationError, match="expected one of pending"):
             await workflow.runs(flo.WorkflowListRunsOptions(status_filter="done"))
         with pytest.raises(flo.ValueTooLargeError, match="child workflow"):
             await workflow.create("gate", bytes(600_000))

@@ -299,12 +299,12 @@ def insist_eagerly(call, insist=runner.insist):
 @pytest.mark.parametrize(
     ("options", "code", "said"),
     [
-        ({"initial": {}}, lambda s, e: s, "what makes the first state"),
+        ({"initial": {}}, lambda s, e: s, "creates the initial state"),
         ({"initial": dict}, lambda e: e, r"takes \(e\): with initial="),
         ({}, lambda s, e: s, r"without it takes \(event\)"),
         ({"key": "who"}, lambda e: e, "and initial="),
-        ({"initial": dict, "key": "a..b"}, lambda s, e: s, "give a field"),
-        ({"on": []}, lambda e: e, "on with 0 events"),
+        ({"initial": dict, "key": "a..b"}, lambda s, e: s, "expected a field"),
+        ({"on": []}, lambda e: e, "on= lists 0 events"),
         ({"version": 0}, lambda e: e, "version"),
     ],
 )
@@ -321,7 +321,7 @@ async def test_wrong_calls_are_refused(client):
     await client.emit("order.placed", {"n": 1})
     with pytest.raises(RequestTimeoutError, match="has no worker"):
         await client.projections.get(seen, wait=0.2)
-    with pytest.raises(ValidationError, match="give no key"):
+    with pytest.raises(ValidationError, match="omit the key"):
         await client.projections.get(seen, "ada")
     with pytest.raises(ValidationError, match="needs a worker"):
         client.new_endpoint(app, url="http://localhost:1", unsigned=True)

@@ -115,7 +115,7 @@ async def waiting_order(node, client, effects, edition=2):
 @pytest.mark.parametrize(
     ("edition", "edit", "reason"),
     [
-        (2, "input", "an input that earlier code could"),
+        (2, "input", "input, which an earlier version accepted"),
         (2, "result", "cannot read step 0 (step:ship#1)"),
         (2, "message", "cannot read step 2 (receive:label#1)"),
         (1, "message", "cannot read step 2 (receive:label#1)"),

@@ -148,4 +148,4 @@ async def test_progress_does_not_end_the_job_of_a_paused_run(node, client, app, 
 @pytest.mark.parametrize("wrong", [("1",), (float("nan"),), (1, -1), (1, 2, 3), (2**63,)])
 async def test_wrong_progress_is_refused(app, wrong):
     job = app.function(name="job")(lambda: current_run().set_progress(*wrong))
-    assert re.match(r"ValidationError: \w+ .*: give a", (await record(job)).error)
+    assert re.match(r"ValidationError: \w+ .*: expected a", (await record(job)).error)

@@ -262,7 +262,7 @@ async def test_a_new_version_adds_moves_and_drops_steps(node, client, app, editi
             await seen(run, lambda it, reason=reason: reason in (it.status.blocked or ""))
             await run.accept(number)
     assert await client.runs.get(run.id, after).result() == [1, "old", "new", "old"]
-    assert "did not ask for 1 of its stored steps, such as 'step:b#1'" in caplog.text
+    assert "did not replay 1 of its stored steps, such as 'step:b#1'" in caplog.text
 
 
 async def test_large_reports_are_split_and_lost_answers_repeat_nothing(

@@ -149,6 +149,6 @@ async def test_in_a_test_the_start_goes_to_the_outbox(app, alert, heard):
 
 @pytest.mark.parametrize("wrong", ["alert", lambda: None])
 def test_a_handler_must_take_the_failure(app, wrong):
-    with pytest.raises(ValidationError, match=r"give a function that takes a flo\.Failure"):
+    with pytest.raises(ValidationError, match=r"expected a function that takes a flo\.Failure"):
         app.function(name="job", on_failure=wrong)(lambda: None)
     assert not app.functions

@@ -94,7 +94,7 @@ async def test_each_moment_of_a_run_can_be_read_again(node, run):
     assert (history[-1].summary, history[-1].reason) == ("The run was cancelled: enough", "enough")
     with pytest.raises(NotFoundError, match="did not exist at that time"):
         await run.details(history[0].at_ms - 1)
-    with pytest.raises(ValidationError, match="give a datetime"):
+    with pytest.raises(ValidationError, match="expected a datetime"):
         await run.details(1.5)
 
 
@@ -123,7 +123,7 @@ async def test_a_patch_says_what_is_wrong(node, client, app):
     for step, value, said in (
         ("price", 1, "2 steps have the name 'price'.* 0 or 1"),
         ("slow", 1, "no step 'slow'"),
-        (3, 1, "is a failed try"),
+        (3, 1, "is a failed attempt"),
         (4, 1, "no step 4"),
         (-1, 1, "step of -1"),
         (0, object(), "the value"),
@@ -131,7 +131,7 @@ async def test_a_patch_says_what_is_wrong(node, client, app):
         with pytest.raises(ValidationError, match=said):
             await run.patch(step, value)
     last = (await run.history())[-1]
-    assert last.summary == "A try of the step 'slow' failed: ConnectionError"
+    assert last.summary == "An attempt of the step 'slow' failed: ConnectionError"
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,7 @@ async def test_bad_input_is_told_to_the_caller(node, client, app, attempts):
         await client.start(job, Order("7", "1"))
     with pytest.raises(ValidationError, match=r"@app\.function"):
         await client.start(double, Order("7", 1))
-    with pytest.raises(ValidationError, match="no run id"):
+    with pytest.raises(ValidationError, match="not a run id"):
         client.runs.get("7")
     for wrong in ({"delay": -1}, {"priority": 256}, {"key": ""}, {"labels": {"a": []}}):
         with pytest.raises(ValidationError, match=next(iter(wrong))):
@@ -214,7 +214,7 @@ async def test_a_worker_warns_once_of_each_outage(node, app, caplog, monkeypatch
     app.function(double)
     node.serve(app)
     await until(lambda: not outage)
-    assert caplog.text.count("no heartbeat") == 2
+    assert caplog.text.count("heartbeat failed") == 2
 
 
 async def test_a_bad_label_is_refused_in_plain_words(client):

@@ -130,7 +130,7 @@ async def test_an_operation_before_its_like_blocks_until_the_code_is_back(client
     [
         ("argument", "with other arguments", []),
         ("insert", "the new step step:notify#1", ["notify"]),
-        ("delete", "leaves it out", []),
+        ("delete", "skips that step", []),
     ],
 )
 async def test_a_blocking_function_is_blocked_too(client, edit, said, after_accept):
@@ -194,7 +194,7 @@ async def test_no_branch_begins_before_all_are_compared(begun, play):
 
 async def test_an_inserted_step_runs_once_the_stored_one_is_accepted(begun, play):
     run = await begun(goods)
-    with pytest.raises(ValidationError, match="no worker has blocked the run for its step 0"):
+    with pytest.raises(ValidationError, match="the run is not blocked on step 0"):
         await run.accept(0)
     for _ in range(2):
         await play(notified)
@@ -216,7 +216,7 @@ async def test_a_deleted_step_and_other_arguments_can_be_accepted(begun, play):
     async def spelled(ctx):
         done.append(await ctx.step(charge, "GOODS"))
 
-    for new, said, seen in (nothing, "leaves it out", []), (spelled, "other arg", ["goods"]):
+    for new, said, seen in (nothing, "skips that step", []), (spelled, "other arg", ["goods"]):
         run = await begun(goods)
         await play(new)
         assert said in await reason_of(run)
@@ -434,7 +434,7 @@ async def test_the_check_reads_inputs_and_versions_and_runs_no_job(node, client)
         ("job", "fails"),
         ("order", "blocks"),
     ]
-    with pytest.raises(ValidationError, match="give a FloClient"):
+    with pytest.raises(ValidationError, match="expected a FloClient"):
         flo.testing.check(app, node.endpoint)
 
 

@@ -105,10 +105,10 @@ async def test_a_missing_or_wrong_filter_changes_nothing(client, verb):
         ({"function": ""}, "0 bytes"),
         ({"key": ""}, "empty"),
         ({"since": int(time.time())}, "not seconds"),
-        ({"since": time.time()}, "give a datetime"),
-        ({"states": ["completed"]}, "give states among"),
+        ({"since": time.time()}, "expected a datetime"),
+        ({"states": ["completed"]}, "pass states among"),
         ({"function": "a", "dry_run": None}, "True or False"),
-        ({"function": "a", "on_progress": True}, "give a function"),
+        ({"function": "a", "on_progress": True}, "expected a function"),
     ]
     for arguments, message in wrong:
         with pytest.raises(ValidationError, match=message):

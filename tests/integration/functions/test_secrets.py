@@ -56,10 +56,14 @@ def test_the_mapping_names_what_is_wrong_and_shows_no_value(app):
 def test_a_wrong_declaration_is_refused():
     async def durable(ctx: Context) -> None: ...
 
-    for secrets, message in ((["a b"], "name has"), (7, "name has"), (map(str, range(65)), "64")):
+    for secrets, message in (
+        (["a b"], "name must have"),
+        (7, "name must have"),
+        (map(str, range(65)), "64"),
+    ):
         with pytest.raises(ValidationError, match=message):
             App(edition=2).function(secrets=secrets)(durable)
-    with pytest.raises(ValidationError, match="give it `ctx: Context`"):
+    with pytest.raises(ValidationError, match="add a `ctx: Context`"):
         App(edition=2).function(name="job", secrets=["A"])(lambda: None)
 
 

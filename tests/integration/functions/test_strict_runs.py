@@ -104,7 +104,9 @@ async def test_a_lock_belongs_inside_a_step_also_with_the_blocking_client(node, 
 
     node.serve(app)
     assert await client.call(inside) > 0
-    assert "client.lock('account') is taken outside" in await error_of(await client.start(outside))
+    assert "client.lock('account') is acquired outside" in await error_of(
+        await client.start(outside)
+    )
 
 
 async def test_a_state_comes_back_or_stops_its_projection(node, client, caplog):

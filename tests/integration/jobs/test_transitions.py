@@ -278,7 +278,7 @@ async def test_a_schedule_that_is_too_large_holds_up_no_other(driver, caplog):
     await driver.register_schedule(new_schedule(call, "huge", 0, 0))
     await driver.register_schedule(new_schedule(call | {"input": "x" * 500_000}, "large", 0, 0))
     assert await driver.materialize_due_schedules(1, LEASE) == 1
-    assert "b'huge' made no job" in caplog.text
+    assert "b'huge' could not create a job" in caplog.text
 
 
 async def test_a_key_of_another_type_is_reported(driver, raw):

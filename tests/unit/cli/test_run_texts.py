@@ -76,11 +76,11 @@ def test_why_no_worker_takes_a_run() -> None:
         "has the labels gpu=true": replace(fit, metadata='{"gpu": "true"}'),
         "draining": replace(fit, status=WorkerStatus.DRAINING),
         "busy": replace(fit, current_load=2),
-        "check that they run": replace(fit, last_heartbeat_ms=now_ms() - 60_000),
+        "check that the workers are running": replace(fit, last_heartbeat_ms=now_ms() - 60_000),
     }
     for reason, worker in unfit.items():
         assert reason in why_not_taken(RUN, [worker])
-        assert "waits for its turn" in why_not_taken(RUN, [worker, fit])
+        assert "is queued" in why_not_taken(RUN, [worker, fit])
     newer = replace(RUN, status=replace(READY, version=3))
     assert "version 3 or newer" in why_not_taken(newer, [fit])
 
@@ -89,7 +89,7 @@ def test_why_no_worker_takes_a_run() -> None:
     ("kind", "reason"),
     [
         ("sleep", "wakes in 1d"),
-        ("try", "next try is due in 1d"),
+        ("try", "next attempt is due in 1d"),
         ("call", "flo run show r2"),
         ("receive", "flo run send r1 'go on' VALUE"),
     ],

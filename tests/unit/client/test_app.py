@@ -70,9 +70,9 @@ async def test_steps_and_calls_are_replaced():
         (lambda ctx: ctx.sleep(-1), "sleep of -1"),
         (lambda ctx: ctx.sleep_until(datetime(2030, 1, 1)), "time zone"),
         (lambda ctx: ctx.map(charge, range(10**9)), "more than 10000 values"),
-        (lambda ctx: ctx.first(), "things to await"),
-        (lambda ctx: ctx.receive("never"), "wait for ever"),
-        (lambda ctx: ctx.call("unknown"), "give its result"),
+        (lambda ctx: ctx.first(), "needs awaitables"),
+        (lambda ctx: ctx.receive("never"), "wait forever"),
+        (lambda ctx: ctx.call("unknown"), "pass its result"),
     ],
 )
 def test_a_mistake_in_a_function_is_explained(mistake, text):

@@ -179,43 +179,45 @@ NO_OPTIONS: dict[str, Callable[[FloClient, object], Awaitable[object]]] = {
 async def test_what_are_no_options_is_refused(name: str, given: object) -> None:
     """Zero is no wish for the defaults: `incr(key, 0)` would add 1."""
     async with scripted() as there:
-        with pytest.raises(ValidationError, match=rf"give {name}\(\.\.\.\), not "):
+        with pytest.raises(ValidationError, match=rf"expected {name}\(\.\.\.\), not "):
             await NO_OPTIONS[name](there.client, given)
 
 
 WRONG: dict[str, Call] = {
-    "priority of 1.5: give an int": lambda client, _: client.queue.enqueue(
+    "priority of 1.5: expected an int": lambda client, _: client.queue.enqueue(
         "q", b"", EnqueueOptions(priority=cast("int", 1.5))
     ),
-    "count of None: give an int": lambda client, _: client.queue.dequeue("q", cast("int", None)),
-    "queue name of None: give a str": lambda client, _: client.queue.enqueue(
+    "count of None: expected an int": lambda client, _: client.queue.dequeue(
+        "q", cast("int", None)
+    ),
+    "queue name of None: expected a str": lambda client, _: client.queue.enqueue(
         cast("str", None), b""
     ),
-    "namespace of b'n': give a str": lambda client, _: client.queue.info(
+    "namespace of b'n': expected a str": lambda client, _: client.queue.info(
         "q", namespace=cast("str", b"n")
     ),
-    "header value of 1: give a str": lambda client, _: client.stream.append(
+    "header value of 1: expected a str": lambda client, _: client.stream.append(
         "s", b"", StreamAppendOptions(headers={"n": cast("str", 1)})
     ),
-    "sequences: give numbers, as message.seq, not a str": lambda client, _: client.queue.ack(
-        "q", cast("list[int]", ["1"])
+    "sequences: expected numbers, such as message.seq, not a str": lambda client, _: (
+        client.queue.ack("q", cast("list[int]", ["1"]))
     ),
-    "sequences: give a list, as [message.seq]": lambda client, _: client.queue.ack(
+    "sequences: expected a list, such as [message.seq]": lambda client, _: client.queue.ack(
         "q", cast("list[int]", None)
     ),
-    "ids: give a list, as [1-0]": lambda client, _: client.stream.group_ack(
+    "ids: expected a list, such as [1-0]": lambda client, _: client.stream.group_ack(
         "s", "g", cast("list[StreamID]", "1-0")
     ),
-    "ids: give a list, as [record.id]": lambda client, _: client.stream.group_ack(
+    "ids: expected a list, such as [record.id]": lambda client, _: client.stream.group_ack(
         "s", "g", cast("list[StreamID]", None)
     ),
-    "id of '1-0': give StreamID.parse('1-0')": lambda client, _: client.stream.group_ack(
-        "s", "g", cast("list[StreamID]", ["1-0"])
+    "id of '1-0': convert the string with StreamID.parse('1-0')": lambda client, _: (
+        client.stream.group_ack("s", "g", cast("list[StreamID]", ["1-0"]))
     ),
-    "id: give a StreamID, as record.id, not a int": lambda client, _: client.stream.group_ack(
-        "s", "g", cast("list[StreamID]", [1])
+    "id: expected a StreamID, such as record.id, not a int": lambda client, _: (
+        client.stream.group_ack("s", "g", cast("list[StreamID]", [1]))
     ),
-    "mode of 'exclusive': give a GroupMode": lambda client, _: client.stream.group_create(
+    "invalid mode 'exclusive': expected a GroupMode": lambda client, _: client.stream.group_create(
         "s", "g", StreamGroupCreateOptions(mode=cast("GroupMode", "exclusive"))
     ),
 }

@@ -143,7 +143,7 @@ async def test_it_goes_on_after_an_outage(
     client = FloClient(there.node.address, retry=RetryPolicy(max_attempts=1))
     async with client, aclosing(client.queue.consume("mail")) as messages:
         assert (await anext(messages)).seq == 1
-    assert "the next try in" in caplog.text
+    assert "retrying in" in caplog.text
 
 
 async def test_what_ends_it(there: Scripted, queue: FakeQueue) -> None:

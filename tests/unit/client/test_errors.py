@@ -176,7 +176,7 @@ class TestFacts:
     ) -> None:
         error = refusal_error(call(may_have_run=earlier_copy), Refusal(reason, ran, "why"))
         assert error.outcome == outcome
-        assert ("read before you repeat it" in str(error)) == (outcome == "unknown")
+        assert ("check the current state before retrying" in str(error)) == (outcome == "unknown")
 
     def test_a_read_leaves_nothing_unknown(self) -> None:
         refusal = Refusal(Reason.ANSWER_LOST, Ran.UNKNOWN, "why")
@@ -222,7 +222,7 @@ class TestMessages:
             (
                 Refusal(Reason.SHARD_BUSY, Ran.NO, "too much"),
                 OverloadedError,
-                r"^kv\.put of 'order:7': too much \(partition \d+, 1 try, last at NODE,"
+                r"^kv\.put of 'order:7': too much \(partition \d+, 1 attempt, last at NODE,"
                 r" within 400 ms\)$",
             ),
             (
@@ -233,18 +233,18 @@ class TestMessages:
             (
                 Hold(),
                 RequestTimeoutError,
-                r"^kv\.put of 'order:7': no answer in time \(partition \d+, 1 try, last at NODE,"
-                r" within 400 ms\)\. It may have been executed, .*: read before you repeat it$",
+                r"^kv\.put of 'order:7': no answer in time \(partition \d+, 1 attempt, last at NODE,"
+                r" within 400 ms\)\. It may have been executed, .*: check the current state before retrying$",
             ),
             (
                 Lose(executed=True),
                 UnexpectedEofError,
-                r"the connection to NODE ended.*1 try.*read before you repeat it$",
+                r"the connection to NODE ended.*1 attempt.*check the current state before retrying$",
             ),
             (
                 Garble(b"HTTP/1.1 400 Bad Request\r\n\r\n".ljust(64)),
                 ProtocolError,
-                r"NODE broke the protocol: .*not the Flo protocol.*read before you repeat it$",
+                r"NODE broke the protocol: .*not the Flo protocol.*check the current state before retrying$",
             ),
         ],
     )
@@ -267,8 +267,8 @@ class TestMessages:
             with pytest.raises(RequestTimeoutError) as caught:
                 await client.kv.mget(["a", "b"], timeout_ms=5)
             assert re.fullmatch(
-                rf"kv\.mget of 2 keys: no answer in time \(1 try, last at {cluster.endpoints},"
-                r" within 5 ms\)\. Try again, or allow more with timeout_ms",
+                rf"kv\.mget of 2 keys: no answer in time \(1 attempt, last at {cluster.endpoints},"
+                r" within 5 ms\)\. Try again, or raise timeout_ms",
                 str(caught.value),
             )
 
@@ -296,10 +296,14 @@ class TestMessages:
     @pytest.mark.parametrize(
         ("kind", "says", "options"),
         [
-            (ValidationError, "cas_version of -1: give the version", PutOptions(cas_version=-1)),
+            (
+                ValidationError,
+                "cas_version of -1: expected the version",
+                PutOptions(cas_version=-1),
+            ),
             (ValidationError, "ttl_ms of -1: 0 to", PutOptions(ttl_ms=-1)),
             (NamespaceTooLargeError, "64 bytes: at most 63", PutOptions(namespace="n" * 64)),
-            (ValidationError, "namespace '.ud800' is no valid", PutOptions(namespace="\ud800")),
+            (ValidationError, "namespace '.ud800' is not valid", PutOptions(namespace="\ud800")),
         ],
     )
     async def test_of_bad_options(
@@ -316,7 +320,7 @@ class TestMessages:
             kv = client.kv
             with pytest.raises(KeyTooLargeError, match="key of 5000 bytes: at most 4088"):
                 await kv.put("k" * 5000, b"")
-            with pytest.raises(ValidationError, match=r"key '.ud800' is no valid text"):
+            with pytest.raises(ValidationError, match=r"key '.ud800' is not valid text"):
                 await kv.put("\ud800", b"")
             with pytest.raises(BlockTooLongError, match="wait_ms of 300001: at most 300000"):
                 await kv.get("key", flo.GetOptions(wait_ms=300_001))

@@ -59,21 +59,21 @@ def test_options_become_rules():
     ("options", "said"),
     [
         ({"on": []}, "1 to 16"),
-        ({"on": 5}, "give a str"),
+        ({"on": 5}, "expected a str"),
         ({"on": "a b"}, "no spaces"),
         ({"cancel_on": "order.*"}, "only on= takes patterns"),
         ({"cancel_on": ("stop", "id")}, "a dict with the field"),
         ({"cancel_on": list("abcdefghi")}, "up to 8"),
-        ({"cancel_on": {"stop": "a..b"}}, "give a field"),
+        ({"cancel_on": {"stop": "a..b"}}, "expected a field"),
         ({"cancel_on": {"stop": "order_id"}}, "Order has no field 'order_id', only id, customer"),
         ({"concurrency": 0}, "concurrency"),
         ({"concurrency": 1, "spread": True}, "is spread"),
         ({"concurrency": 1, "key": "customer.name"}, "Customer has no field 'name'"),
-        ({"concurrency": 1, "key": "customer"}, "name text or a number"),
-        ({"concurrency": 1, "key": "lines"}, "name text or a number"),
+        ({"concurrency": 1, "key": "customer"}, "choose a string or number field"),
+        ({"concurrency": 1, "key": "lines"}, "choose a string or number field"),
         ({"concurrency": 1, "key": "id.x"}, "int has no fields"),
-        ({"concurrency": 1, "key": len}, "give a field"),
-        ({"key": "id"}, "give one of them"),
+        ({"concurrency": 1, "key": len}, "expected a field"),
+        ({"key": "id"}, "set one of those"),
         ({"debounce": ("1m", "5s")}, "longest wait"),
         ({"throttle": 10}, "a number of runs and a period"),
         ({"throttle": (2000, 1)}, "1,000 runs a second"),
@@ -127,7 +127,7 @@ def test_wrong_events_and_matches_are_refused():
     with pytest.raises(ValidationError, match="plain JSON"):
         new_event("a", b"bytes", 0)
     for match in ("id", {}, {"a": 1, "b": 2}, {"a": None}, {"a": [1]}, {"a": "x" * 5000}):
-        with pytest.raises(ValidationError, match="match of"):
+        with pytest.raises(ValidationError, match="invalid match"):
             listen_of(match)
 
 
@@ -143,5 +143,5 @@ def test_a_test_gives_the_events():
     assert run(pay, 7, events={"paid": Order(7)}, outbox=sent) == [7, 0]
     assert [json.loads(each.records[0].payload)["data"] for each in sent] == [7]
     assert run(pay, 7, events=[("paid", Order(8)), ("paid", Order(7))]) == [7, 8]
-    with pytest.raises(ValidationError, match="give it events="):
+    with pytest.raises(ValidationError, match="pass events="):
         run(pay, 7, events={"paid": Order(8)})

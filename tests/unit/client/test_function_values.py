@@ -114,7 +114,7 @@ SAMPLES = [
         (Line | None, {}, "$.count: this field of Line is missing"),
         (Any, {"a b": float("nan")}, "$['a b']: expected a finite float"),
         (Any, {1: 2}, "expected a str as key"),
-        (str, "\ud800", "is no JSON"),
+        (str, "\ud800", "is not valid JSON"),
         (tuple[int, int], (1,), "expected 2 items"),
         (Named | Twin, Twin("a"), "would be read back as a Named"),
         (list[Named] | list[Twin], [Twin("a")], "would be read back as a list [Named"),

@@ -99,7 +99,7 @@ async def test_a_new_client_follows_the_majority(clusters, caplog, place):
     assert is_untouched(other)
     (warning,) = caplog.messages
     assert warning == (
-        f"the node at {other.endpoints} is not used, as it belongs to another cluster: its identity"
+        f"the node at {other.endpoints} is not used because it belongs to another cluster: its identity"
         f" is {other.identity}, not {ours.identity}"
     )
 
@@ -157,7 +157,7 @@ async def test_late_answers_overturn_a_choice_without_a_majority(clusters, monke
         await write(client)
     assert has_all(ours)
     assert is_untouched(other)
-    assert f"leaves {other.identity} for {ours.identity}" in caplog.text
+    assert f"switches from {other.identity} to {ours.identity}" in caplog.text
 
 
 @pytest.mark.parametrize("given", [1, 3], ids=["its only endpoint", "one of three"])
@@ -219,7 +219,7 @@ async def test_a_cluster_that_replaces_the_former_one_is_followed(clusters, capl
         await write(client)
         assert client.health().cluster_identity == new.identity
     assert has_all(new)
-    assert f"leaves {former.identity} for {new.identity}" in caplog.text
+    assert f"switches from {former.identity} to {new.identity}" in caplog.text
 
 
 async def test_a_new_cluster_without_an_identity_is_followed_too(clusters, monkeypatch):
@@ -312,7 +312,7 @@ async def test_a_named_cluster_needs_a_node_that_tells_its_identity(clusters):
     (node,) = cluster.nodes
     tells(node, EARLIER_RELEASE)
     client = FloClient(cluster.endpoints, cluster_identity=cluster.identity)
-    with pytest.raises(ConnectionFailedError, match="its release tells no cluster identity"):
+    with pytest.raises(ConnectionFailedError, match="release does not report a cluster identity"):
         await client.connect()
     await node.until(lambda _: not node.connections)
     node.requests.clear()

@@ -242,17 +242,17 @@ def nested(depth):
 
 MISTAKES = {
     "DEFINITION": {
-        "'x' is no job": lambda: define_jobs({"x": echo}),
+        "'x' is not a job": lambda: define_jobs({"x": echo}),
         "same name": lambda: define_jobs({"x": ECHO, "y": ECHO}),
         "reserved": lambda: define_jobs({"inspect": ECHO}),
         "a dict, a list": lambda: define_jobs(ECHO),
-        "none of the jobs": lambda: define_jobs([])[ECHO],
+        "not one of the jobs": lambda: define_jobs([])[ECHO],
         "needs a name": lambda: job(echo),
         "1 to 255": lambda: job("n" * 256),
         "no option retries": lambda: bound(retries=3),
-        "passed for 'b'": lambda: bound(handler=lambda a, b: 0),
+        "extra parameter 'b'": lambda: bound(handler=lambda a, b: 0),
         "generator": lambda: bound(handler=lambda: (yield)),
-        "no schema": lambda: bound(input=threading.Thread),
+        "not a schema": lambda: bound(input=threading.Thread),
         "flo.jobs.Defaults": lambda: bound(defaults={}),
         "list of strings": lambda: bound(tags="mail"),
         "on_job_started must be a function": lambda: Hooks(on_job_started="log"),
@@ -278,9 +278,9 @@ MISTAKES = {
     "DRIVER": {
         "runner needs": lambda: create_runner(define_jobs([])),
         "inspect needs": lambda: define_jobs([]).sync.inspect.get_job("1"),
-        "give flo_driver": lambda: define_jobs([], driver=FloClient("localhost:1")),
-        "give a FloClient": lambda: flo_driver("localhost:1"),
-        "give a redis.Redis": lambda: redis_driver(None),
+        "expected flo_driver": lambda: define_jobs([], driver=FloClient("localhost:1")),
+        "expected a FloClient": lambda: flo_driver("localhost:1"),
+        "expected a redis.Redis": lambda: redis_driver(None),
         "0 to 15": lambda: flo_driver(FloClient("localhost:1"), 16),
         "blocking client": lambda: define_jobs(
             [ECHO], driver=flo_driver(FloClient("localhost:1"))

@@ -94,7 +94,7 @@ async def test_json_get(client: FloClient, cluster: FakeCluster) -> None:
 
 async def test_a_number_that_python_does_not_read(client: FloClient, cluster: FakeCluster) -> None:
     answering(cluster, wire.Value(1, b"9" * 10_000))
-    with pytest.raises(ProtocolError, match="cannot be read"):
+    with pytest.raises(ProtocolError, match="cannot be parsed"):
         await client.kv.json_get("k")
 
 
@@ -125,9 +125,9 @@ async def test_what_no_server_takes_is_not_sent(client: FloClient, cluster: Fake
     before = len(cluster.nodes[0].requests)
     with pytest.raises(ValidationError, match="path of 1025 bytes"):
         await client.kv.json_get("k", "." + "a" * 1024)
-    with pytest.raises(ValidationError, match=r"path .* is no valid text"):
+    with pytest.raises(ValidationError, match=r"path .* is not valid text"):
         await client.kv.json_del("k", ".\ud800")
-    with pytest.raises(ValidationError, match="json_value: no valid text"):
+    with pytest.raises(ValidationError, match="json_value is not valid text"):
         await client.kv.json_set("k", "$", '"\ud800"')
     with pytest.raises(ValueTooLargeError):
         await client.kv.json_set("k", "$", bytes(BYTES_MAX + 1))

@@ -90,7 +90,7 @@ async def test_a_counter_is_read_as_a_number() -> None:
         assert await kv.counter("n") == 6, "from before counters were marked"
         for value in (b"20241218", b"6", b""):
             there.answers[wire.KvGet] = wire.Value(3, value)
-            with pytest.raises(BadRequestError, match="'n' is no counter"):
+            with pytest.raises(BadRequestError, match="'n' is not a counter"):
                 await kv.counter("n")
         there.answers[wire.KvGet] = Refusal(Reason.NOT_FOUND, Ran.NO, "")
         assert await kv.counter("n") is None

@@ -680,7 +680,7 @@ class TestStreamID:
     def test_as_text(self) -> None:
         assert StreamID.parse(str(StreamID(17, 3))) == StreamID(17, 3)
         assert StreamID.parse("17") == StreamID(17)
-        with pytest.raises(ValueError, match="no stream id"):
+        with pytest.raises(ValueError, match="not a stream id"):
             StreamID.parse("last")
 
 

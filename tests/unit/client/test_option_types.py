@@ -104,7 +104,7 @@ async def test_every_option_of_a_wrong_type_is_named() -> None:
             for field in dataclasses.fields(options):
                 if field.name != "routing_key":
                     with pytest.raises(
-                        ValidationError, match=rf"^{field.name} of <object .*: give "
+                        ValidationError, match=rf"^{field.name} of <object .*: expected "
                     ):
                         await call(there.client, options(**{field.name: object()}))
         assert len(there.node.requests) == before
@@ -120,7 +120,7 @@ def test_all_kinds_of_annotations_are_understood() -> None:
 
     check_types(Options(["a"], ("a", 1), "slow", 7))
     for wrong in (Options(names=cast("Any", "a")), Options(old=cast("Any", "7"))):
-        with pytest.raises(ValidationError, match=r"give a list|give an int"):
+        with pytest.raises(ValidationError, match=r"expected a list|expected an int"):
             check_types(wrong)
 
 
@@ -195,9 +195,9 @@ async def test_every_duration_takes_units() -> None:
         assert cast("group_messages.GroupClaim", there.last()).min_idle_ms == 60_000
         with pytest.raises(ValidationError) as caught:
             await client.kv.put("k", b"", flo.PutOptions(ttl_ms="soon"))
-        told = "ttl_ms of 'soon': give milliseconds, a timedelta or text such as \"5m\""
+        told = "ttl_ms of 'soon': expected milliseconds, a timedelta or text such as \"5m\""
         assert str(caught.value) == told
-        with pytest.raises(ValidationError, match="max_age_seconds of 'soon': give seconds, a"):
+        with pytest.raises(ValidationError, match="max_age_seconds of 'soon': expected seconds, a"):
             await client.stream.create("s", flo.StreamCreateOptions(max_age_seconds="soon"))
 
 
@@ -213,7 +213,7 @@ def test_arguments_of_clients_and_workers() -> None:
     wrong: dict[str, Callable[[], object]] = {
         "timeout_ms of 'soon'": lambda: FloClient("localhost:1", timeout_ms="soon"),
         "in_flight_max of '5'": lambda: FloClient("localhost:1", in_flight_max=cast("int", "5")),
-        "retry of 3: give a RetryPolicy": lambda: FloClient(
+        "invalid retry 3: expected a RetryPolicy": lambda: FloClient(
             "localhost:1", retry=cast("RetryPolicy", 3)
         ),
         "max_attempts of '3'": lambda: RetryPolicy(max_attempts=cast("int", "3")),
@@ -224,7 +224,9 @@ def test_arguments_of_clients_and_workers() -> None:
     for message, call in wrong.items():
         with pytest.raises(ValidationError, match=message):
             call()
-    with pytest.raises(flo.InvalidEndpointError, match=r"endpoint of \['a:1'\]: give text"):
+    with pytest.raises(
+        flo.InvalidEndpointError, match=r"invalid endpoint \['a:1'\]: expected text"
+    ):
         FloClient(cast("str", ["a:1"]))
 
 
@@ -262,12 +264,12 @@ async def test_payloads(given: Any, stored: bytes) -> None:
 @pytest.mark.parametrize(
     ("given", "told"),
     [
-        (7, "the value is of type int: give bytes, a str, or a dict or list"),
+        (7, "the value is of type int: pass bytes, a str, or a dict or list"),
         (None, "the value is of type NoneType"),
         ((1, 2), "the value is of type tuple"),
         ({"at": datetime(2026, 1, 1)}, "cannot be stored as JSON: .*datetime"),
         ([math.nan], "cannot be stored as JSON"),
-        ("\ud800", "value: no valid text"),
+        ("\ud800", "value is not valid text"),
         (["\ud800"], "cannot be stored as JSON"),
     ],
 )
@@ -282,7 +284,7 @@ async def test_one_payload_is_no_list_of_them(given: Any) -> None:
     """Its letters or keys would become messages."""
     async with scripted() as there:
         for call in (there.client.queue.enqueue_batch, there.client.stream.append_batch):
-            with pytest.raises(ValidationError, match="items: give a list"):
+            with pytest.raises(ValidationError, match="items: expected a list"):
                 await call("q", given)
 
 

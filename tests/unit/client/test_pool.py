@@ -165,7 +165,7 @@ async def test_a_silent_node_is_given_up() -> None:
         frozen.silence = SILENCE_MAX_S + 0.1
         healthy.silence = SILENCE_MAX_S - 0.1
         setup.pool.drop_silent(0.0)
-        assert "answered nothing" in frozen.closed_because
+        assert "did not respond" in frozen.closed_because
         assert setup.pool.any_channel() is healthy
         assert not healthy.closed_because
         # It may be well, with nothing but calls that wait: a sign of life tells.

@@ -177,9 +177,9 @@ async def test_what_no_server_takes_is_not_sent(there: Scripted) -> None:
             await queue.enqueue("mail", b"", options)
     with pytest.raises(ValueTooLargeError):
         await queue.enqueue("mail", bytes(BYTES_MAX + 1))
-    with pytest.raises(ValidationError, match="the payload is of type int: give bytes, a str"):
+    with pytest.raises(ValidationError, match="the payload is of type int: pass bytes, a str"):
         await queue.enqueue("mail", 7)  # type: ignore[arg-type]
-    with pytest.raises(ValidationError, match=r"give a list, as \[7\]"):
+    with pytest.raises(ValidationError, match=r"expected a list, such as \[7\]"):
         await queue.ack("mail", 7)  # type: ignore[arg-type]
     assert len(there.node.requests) == before
 

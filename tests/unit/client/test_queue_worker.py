@@ -211,7 +211,7 @@ async def test_a_handler_without_async_ends_the_worker(there: Scripted, queue: F
     worker = there.client.new_queue_worker(
         queue="mail", handler=cast("QueueMessageHandler", handle)
     )
-    with pytest.raises(ValidationError, match=r"handle is no async function: .*to_thread"):
+    with pytest.raises(ValidationError, match=r"handle is not an async function: .*to_thread"):
         await worker.start()
     assert done == [1]
     assert sorted(await queue.until(Outcome.UNSEEN, 3)) == [1, 2, 3]
@@ -219,14 +219,14 @@ async def test_a_handler_without_async_ends_the_worker(there: Scripted, queue: F
 
 def test_what_cannot_be_called_or_looks_like_a_list_is_refused() -> None:
     client = FloClient("localhost:9000")
-    with pytest.raises(ValidationError, match="give an async function, not None"):
+    with pytest.raises(ValidationError, match="expected an async function, not None"):
         client.new_queue_worker(queue="mail", handler=cast("QueueMessageHandler", None))
 
     async def handle(_: StreamContext) -> None: ...
 
-    with pytest.raises(ValidationError, match=r"give a list, as \['events'\]"):
+    with pytest.raises(ValidationError, match=r"expected a list, such as \['events'\]"):
         client.new_stream_worker(streams="events", group="billing", handler=handle)
-    with pytest.raises(ValidationError, match="message_timeout of None: give seconds"):
+    with pytest.raises(ValidationError, match="message_timeout of None: expected seconds"):
         client.new_stream_worker(
             stream="events", group="billing", handler=handle, message_timeout=cast("float", None)
         )

@@ -95,7 +95,9 @@ def test_a_refusal_fails_the_run_at_once_and_cannot_be_caught(name):
 
 def test_a_lock_outside_a_step_is_refused():
     ended, log = saga_with(lambda ctx: FloClient("127.0.0.1:1").lock("account").acquire(), 2)
-    assert ended.error.startswith("ValidationError: client.lock('account') is taken outside a step")
+    assert ended.error.startswith(
+        "ValidationError: client.lock('account') is acquired outside a step"
+    )
     assert log == ["tried"]
 
 

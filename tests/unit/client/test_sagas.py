@@ -224,7 +224,7 @@ def test_an_undo_before_a_step_covers_the_cancel_of_a_task_group(agency):
 @pytest.mark.parametrize(
     ("mistake", "error"),
     [
-        (lambda ctx: ctx.call("unknown"), "give its result in calls="),
+        (lambda ctx: ctx.call("unknown"), "pass its result in calls="),
         (lambda ctx: ctx.compensate(asyncio.sleep(0)), "not ctx.compensate(f(x))"),
     ],
 )

@@ -139,7 +139,7 @@ async def test_what_no_server_takes_is_not_sent(there: Scripted) -> None:
         await stream.group_nack("events", "billing", [ID], StreamGroupNackOptions(delay_ms=-1))
     with pytest.raises(ValidationError, match="min_idle_ms"):
         await stream.group_claim("events", "billing", "me", -1)
-    with pytest.raises(ValidationError, match=r"give a list, as \[1700-3\]"):
+    with pytest.raises(ValidationError, match=r"expected a list, such as \[1700-3\]"):
         await stream.group_ack("events", "billing", ID)  # type: ignore[arg-type]
     assert len(there.node.requests) == before
 

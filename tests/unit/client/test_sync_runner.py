@@ -261,7 +261,7 @@ def test_no_call_hangs_that_races_with_close() -> None:
 def test_a_view_runs_where_its_origin_runs_and_ends_nothing() -> None:
     origin = Runner()
     view = origin.view()
-    with pytest.raises(NotConnectedError, match="a view of"):
+    with pytest.raises(NotConnectedError, match="the parent client"):
         view.run(give(1))
     origin.open(nothing())
     assert view.open(give(2)) == 2

@@ -42,7 +42,7 @@ async def test_a_view_ends_with_its_client() -> None:
             await orders.kv.put("a", b"1")
         assert not orders.is_connected
         for use in (orders.kv.get("a"), orders.connect(), orders.reconnect()):
-            with pytest.raises(NotConnectedError, match="a view of"):
+            with pytest.raises(NotConnectedError, match="the parent client"):
                 await use
         assert not client.is_connected
 

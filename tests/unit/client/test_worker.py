@@ -153,7 +153,7 @@ async def test_a_worker_that_was_stopped_may_start_again(setup: Setup) -> None:
     async with asyncio.TaskGroup() as tasks, worker:
         tasks.create_task(worker.start())
         await setup.until_settled(1)
-        with pytest.raises(RuntimeError, match="runs already"):
+        with pytest.raises(RuntimeError, match="is already running"):
             await worker.start()
 
 
@@ -205,7 +205,7 @@ async def test_it_goes_on_after_an_outage(setup: Setup, caplog: pytest.LogCaptur
         await setup.until_settled(1)
     assert handler.seen == [StreamID(7)]
     assert len(setup.node.of_type(wire.GroupJoin)) == 2
-    assert "the next try in" in caplog.text
+    assert "retrying in" in caplog.text
 
 
 async def test_what_it_has_in_hand_is_not_handled_twice(setup: Setup) -> None:
@@ -289,7 +289,7 @@ async def test_an_acknowledgement_that_is_refused_is_not_held_against_the_record
     handler = Handler()
     async with setup.working(handler, redeliver_pending_on_reconnect=False):
         await setup.node.until(lambda node: bool(node.of_type(wire.GroupAck)))
-    assert "record 1-0 will come again" in caplog.text
+    assert "record 1-0 will be redelivered" in caplog.text
     assert handler.seen == [StreamID(1)]
 
 

@@ -154,12 +154,12 @@ def test_answers_before_a_broken_frame_are_not_lost() -> None:
     [
         (b"nope", "magic"),
         (encode_answer(1, 2, OPS[0x101], Value(1, b"")), "request 2, which is not outstanding"),
-        (encode_answer(2, 1, OPS[0x101], Value(1, b"")), "v2 answer to the v1 request 1"),
+        (encode_answer(2, 1, OPS[0x101], Value(1, b"")), "v2 response to the v1 request 1"),
         (response_frame(1, 0, Status.OK, b""), "request 0"),
         (response_frame(1, 1, Status.OK, b"1234567"), "8 bytes"),
-        (response_frame(1, 1, Status.CONFLICT, b"\x0f"), "a refusal of 1 bytes"),
+        (response_frame(1, 1, Status.CONFLICT, b"\x0f"), "error response of 1 bytes"),
         (response_frame(1, 1, Status.CONFLICT, b"\x1d\x00\x00"), "unknown reason 29"),
-        (b"FLO\x00" + (1 << 20).to_bytes(4, "little") + bytes(24), "answer of 1048576 bytes"),
+        (b"FLO\x00" + (1 << 20).to_bytes(4, "little") + bytes(24), "response of 1048576 bytes"),
         (encode_answer(1, 1, OPS[0x101], Value(1, b""))[:-1] + b"\x01", "checksum"),
     ],
 )

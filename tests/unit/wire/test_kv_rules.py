@@ -114,8 +114,8 @@ def rejected(frame: bytes, server: ServerConnection | None = None) -> Rejected:
         (request(TxnBegin(NS, b"r" * 4097)), Reason.FIELD_TOO_LONG, "routing key of 4097"),
         (request(TxnBegin(NS, b"r" * 4097), 2), Reason.FIELD_TOO_LONG, "at most 4096"),
         (request(TxnCommit(NS, b"r" * 4097, 7)), Reason.FIELD_TOO_LONG, "routing key of 4097"),
-        (v1(0x111), Reason.MALFORMED, "no transaction is named"),
-        (v1(0x112, options={TXN: b"\x07"}), Reason.MALFORMED, "option 0x09 with 8 bytes"),
+        (v1(0x111), Reason.MALFORMED, "missing transaction id"),
+        (v1(0x112, options={TXN: b"\x07"}), Reason.MALFORMED, "option 0x09 (8 bytes)"),
     ],
 )
 def test_outside_the_rules(frame: bytes, reason: Reason, words: str) -> None:

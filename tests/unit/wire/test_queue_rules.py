@@ -180,7 +180,7 @@ REFUSED: list[tuple[Body, Reason, str]] = [
     (
         QueueSetRetries(NS, Q, Retries(2, 1)),
         Reason.OUT_OF_RANGE,
-        "first pause in milliseconds of 2",
+        "initial retry delay in milliseconds of 2",
     ),
     (QueueDlqRequeueAfter(NS, Q, 1 << 63), Reason.OUT_OF_RANGE, "delay in milliseconds"),
     (QueueList(NS, b"", 1001), Reason.OUT_OF_RANGE, "limit of 1001"),

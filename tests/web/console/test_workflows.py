@@ -101,7 +101,7 @@ async def test_functions_show_their_triggers_and_schedules(
         await console.button("Pause").click()
         await expect(console.column("Schedules", "Next time")).to_have_text(["paused"])
         await console.button("Run now").click()
-        await console.shows("It waits for the event 'closed' with book=7")
+        await console.shows("The run waits for the event 'closed' with book=7")
         await console.button("Emit the event").click()
         await console.submit({"Data": '{"book": 7}'})
         await expect(console.figure("State")).to_have_text("completed")
