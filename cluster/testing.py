@@ -1,4 +1,5 @@
-"""A small cluster, and a node whose clock is moved, for tests; both are pytest fixtures too.
+"""Test helpers: an in-process cluster, and a node whose clock can be advanced. Both are also pytest
+fixtures.
 
 The nodes are real: they sync to disk, elect leaders and use TCP. Only their sizes are small, so
 that they start in a fraction of a second.

@@ -1,4 +1,4 @@
-"""Flo: key-value, queues and streams on a replicated cluster. This is the client.
+"""The Python client of Flo: key-value data, queues, streams and durable functions.
 
 Example:
     import asyncio

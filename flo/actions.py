@@ -1,4 +1,4 @@
-"""Actions, reached as `client.action`: named jobs that workers in any language run."""
+"""Actions (named jobs for workers in any language), available as `client.action`."""
 
 import secrets
 import time

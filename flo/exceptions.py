@@ -1,4 +1,4 @@
-"""Everything this package raises, as one tree under `FloError`.
+"""The exceptions of the client, all derived from `FloError`.
 
 Two facts help to decide what to do next. `outcome` says what is known about the call: with
 "not_applied" it had no effect and never will; with "unknown" it may have had one, or may still have

@@ -1,4 +1,4 @@
-"""API keys and the audit, reached as `client.keys`."""
+"""API keys and the audit log, available as `client.keys`."""
 
 from collections.abc import Callable
 from typing import cast

@@ -1,4 +1,4 @@
-"""Transactions: several changes that are made all at once or not at all.
+"""Key-value transactions, which apply several changes atomically.
 
 A transaction begins with a routing key, and accepts keys in the same partition: give them the same
 tag in braces, as `{order:7}lines` and `{order:7}total`, or the same first two segments, as

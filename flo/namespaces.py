@@ -1,7 +1,7 @@
-"""Namespaces and their settings, reached as `client.namespaces`.
+"""Namespaces and their settings, available as `client.namespaces`.
 
-A namespace exists while it has keys, queues, streams or settings. Its keys live in all partitions,
-so each partition has the settings.
+A namespace exists while it has keys, queues, streams or settings. Its keys are spread over all
+partitions, so each partition stores a copy of the settings.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ from flo.wire.messages.usage import (
 from flo.wire.status import Ran, Reason
 
 HISTORY_BYTES_MAX = 1 << 40
-"""More than 64 versions of any size take."""
+"""The upper limit of `history_bytes`: enough for 64 versions of the largest value."""
 _RECOUNT_PAUSES_S = (0.0, 0.05, 0.05, 0.1, 0.2, 0.4, 0.4, 0.8)
 
 

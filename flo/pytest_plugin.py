@@ -37,7 +37,7 @@ def flo_cluster() -> "Iterator[EmbeddedCluster]":
 
 @pytest.fixture
 def flo_node() -> "ClockedNode":
-    """A new node whose clock the test moves; `async with flo_node:` runs it in the test's loop.
+    """A new node with a clock that tests can advance. Start it with `async with flo_node:`.
 
     `.serve(app)` starts a worker, `.client()` is a connected client, and `await
     .clock.advance("3d")` lets three days pass.

@@ -1,4 +1,4 @@
-"""How often a call is retried, and with which pauses."""
+"""The client's retry policy: the number of attempts, and the backoff between them."""
 
 import math
 import random

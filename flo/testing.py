@@ -1,4 +1,5 @@
-"""Runs a function in a test, without a server; docs/functions/testing.md has the other ways."""
+"""Test helpers that run functions in memory, or check code against stored runs. See
+docs/functions/testing.md."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping

@@ -45,7 +45,7 @@ _Handler: TypeAlias = Callable[[DeliveryContext], Awaitable[None]]
 
 
 class Worker(BaseWorker):
-    """What workers of queues and of streams have in common."""
+    """The base class of `QueueWorker` and `StreamWorker`."""
 
     def __init__(self, client: "FloClient", handler: _Handler, measures: WorkerLimits) -> None:
         check_handler(handler)

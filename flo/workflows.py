@@ -1,4 +1,4 @@
-"""Workflows, reached as `client.workflow`: steps in YAML or JSON, which the cluster runs."""
+"""YAML or JSON workflows that the cluster executes, available as `client.workflow`."""
 
 import asyncio
 import secrets
@@ -42,7 +42,7 @@ from flo.workflow_types import (
 )
 
 DEPLOY_TIMEOUT_MS = 60_000
-"""The first change of a workflow also waits for the start of the engine."""
+"""The timeout for changing a workflow, which may have to wait for the engine to start."""
 _WAIT_MS = 30_000
 
 

@@ -24,59 +24,73 @@ _ANSWERS_BYTES_MIN = 2 * LARGE_VALUE_BYTES_MAX
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Limits on everything that could grow. Requests beyond a limit are refused and have not
-    run."""
+    """The resource limits of a node. A request that exceeds one is rejected without executing.
+
+    Sizes are in bytes, and fields that end in `_s` are in seconds.
+
+    Raises:
+        ConfigError: A limit is not above 0, is out of range, or conflicts with another.
+    """
 
     value_bytes_max: int = _VALUE_BYTES_MAX
-    """1 MiB, and 16 MiB for Redis clients. A given number binds both."""
+    """Maximum size of a value. Default: 1 MiB, and 16 MiB for Redis clients. An explicit setting
+    applies to all clients."""
     batch_bytes_max: int = 1 << 20
     """Maximum size of the commands in one log entry; a larger single command gets its own."""
     batch_commands_max: int = 1024
+    """Maximum number of commands in one log entry."""
     partition_wait_s: float = 1.0
-    """Maximum waiting time in a partition, by its present throughput; requests that would wait
-    longer are refused."""
+    """Maximum queueing time in a partition, estimated from its current throughput. Requests that
+    would wait longer are rejected."""
     partition_commands_max: int = 65_536
-    """Maximum commands that wait in one partition, proposed or not, whatever its throughput."""
+    """Maximum number of pending commands in one partition, regardless of its throughput."""
     partition_bytes_max: int = 64 << 20
+    """Maximum total size of the pending commands in one partition."""
     partition_waiting_max: int = 10_000
-    """Maximum blocked calls in one partition."""
+    """Maximum number of blocking calls, such as dequeues with `block_ms`, in one partition."""
     connection_requests_max: int = 4_096
-    """Maximum unanswered requests of one client connection; at this limit, it is not read until
-    some are answered."""
+    """Maximum number of in-flight requests per client connection. At this limit, the node stops
+    reading from the connection until some finish."""
     connection_unsent_bytes_max: int = _64_MIB
-    """Maximum bytes of answers that a client has not read. Beyond it, its reads are refused, and if
-    it reads nothing for `connection_stall_s`, it is disconnected."""
+    """Maximum size of the responses buffered for one client. Above it, the client's read requests
+    are rejected."""
     connection_stall_s: float = 30.0
+    """How long a client above `connection_unsent_bytes_max` may read nothing before it is
+    disconnected."""
     connection_close_s: float = 2.0
-    """How long a stopping node waits for its clients to read their last answers. It waits as long
-    for takes in progress before that, and for the release of unsent deliveries afterwards."""
+    """Time limit for each phase of a node's shutdown: finishing dequeues in progress, letting
+    clients read their last responses, and releasing messages that were not sent."""
     connections_max: int = 10_000
+    """Maximum number of client connections to one node."""
     requests_bytes_max: int = _64_MIB
     """Maximum bytes of all clients' requests that are incomplete or waiting to run; beyond it,
     large ones are read one at a time."""
     answers_bytes_max: int = _128_MIB
-    """Maximum bytes of all clients' unread answers; beyond it, reads are refused."""
+    """Maximum size of the responses buffered for all clients. Above it, reads are rejected."""
     calls_bytes_max: int = _128_MIB
-    """Maximum bytes of a node's unanswered writes. Writes that wait in the partitions it leads have
-    a separate budget of the same size."""
+    """Maximum total size of a node's in-flight writes. Writes queued in the partitions that it
+    leads have a separate budget of the same size."""
     calls_max: int = 50_000
-    """Maximum unanswered calls of one node."""
+    """Maximum number of in-flight calls on one node."""
     waiting_max: int = 25_000
-    """Maximum blocked calls among them, so that there is room for others."""
+    """Maximum number of blocking calls on one node. They also count towards `calls_max`."""
     peer_calls_max: int = 4_096
-    """Maximum calls being sent to one other node, without those that are blocked there."""
+    """Maximum number of calls being forwarded to one peer, excluding blocking calls waiting
+    there."""
     apply_bytes_per_turn: int = 256 << 10
+    """How many bytes of log entries are applied before yielding to the event loop."""
     scan_page_bytes_max: int = 200_000
+    """Maximum size of one page of a key scan."""
     log_bytes_max: int = 256 << 20
-    """Size at which the log is compacted, unless `cluster/upkeep/compaction.py` needs more."""
+    """Target size at which the Raft log is compacted. The log can grow larger while its entries are
+    still needed."""
     answer_bytes_max: int = 8 << 20
-    """Maximum bytes of values in one answer, which is sent in one frame when another node leads the
-    partition."""
+    """Maximum total size of the values in one response."""
     takeover_wait_s: float = 10.0
-    """How long a node must have been away before another data directory may take its id."""
+    """How long a node must be unreachable before one with a new data directory may take its id."""
     memory_bytes_max: int = _MEMORY_BYTES
-    """The memory budget, at least 256 MiB. Unless it is given, a smaller cgroup or machine lowers
-    it. The byte budgets for requests, answers and calls scale with it, unless they are given."""
+    """The node's memory budget, at least 256 MiB. The default is lowered to fit a smaller cgroup or
+    machine. The default byte limits for requests, responses and calls scale with it."""
 
     def __post_init__(self) -> None:
         for each in fields(self):
@@ -104,12 +118,16 @@ class Limits:
 
     @property
     def redis_value_bytes_max(self) -> int:
-        """The largest value of a Redis client, from level 19 on."""
+        """The maximum size in bytes of a value from a Redis client, from cluster level 19 on."""
         is_default = isinstance(self.value_bytes_max, _Default)
         return LARGE_VALUE_BYTES_MAX if is_default else self.value_bytes_max
 
     def within(self, system_bytes: int) -> "Limits":
-        """Those of a machine whose cgroup or hardware has this much memory."""
+        """Returns a copy whose default memory limits are scaled to the available memory.
+
+        Args:
+            system_bytes: The memory of the machine or its cgroup, in bytes.
+        """
         budget = self.memory_bytes_max
         if isinstance(budget, _Default):
             budget = _Default(min(budget, system_bytes))
@@ -130,19 +148,34 @@ class Limits:
         )
 
     def redis_words_max(self, member_count: int) -> int:
-        """The words of a Redis command or transaction that a machine has the memory to apply."""
+        """Returns how many arguments a Redis command or transaction may have within the memory
+        budget.
+
+        Args:
+            member_count: The number of node processes on the machine, each with these limits.
+        """
         words = (self.memory_bytes_max * member_count - _OTHER_BYTES) // _WORD_BYTES
         return min(max(words, _WORDS_MIN), LARGE_WORDS_MAX)
 
     def memory_ceiling(self, system_bytes: int) -> int:
-        """The real use at which even a read that runs alone is refused."""
+        """Returns the memory use in bytes at which even a single large read is rejected.
+
+        Args:
+            system_bytes: The memory of the machine or its cgroup, in bytes.
+        """
         if not isinstance(self.memory_bytes_max, _Default):
             system_bytes = min(system_bytes, max(self.memory_bytes_max, 1 << 30))
         return system_bytes * 3 // 4
 
     def share(self, member_count: int, wal: WalConfig) -> "Limits":
-        """Those of one member of a machine: a share of each budget, which still holds the largest
-        request or answer, and two segments of the log."""
+        """Returns a copy with the memory and log budgets divided among a machine's node processes.
+
+        Each share is still large enough for the largest request or response, and two log segments.
+
+        Args:
+            member_count: The number of node processes on the machine.
+            wal: The write-ahead log settings, for the segment size.
+        """
         return replace(
             self,
             memory_bytes_max=_Default(self.memory_bytes_max // member_count),
@@ -153,7 +186,7 @@ class Limits:
         )
 
     def check_order(self, lower: str, upper: str) -> None:
-        """Raises ConfigError when the first limit is above the second."""
+        """Raises ConfigError if the limit named `lower` exceeds the limit named `upper`."""
         low, high = getattr(self, lower), getattr(self, upper)
         if low > high:
             raise ConfigError(f"{lower} ({low}) must not exceed {upper} ({high})", lower, upper)

@@ -303,7 +303,8 @@ class NodeConfig:
             )
 
     def with_place(self, own: Member, partition_count: int, replication: int) -> "NodeConfig":
-        """A copy with what the data directory tells, which may be more than settings can say."""
+        """Returns a copy with the member entry, partition count and replication factor that are
+        stored in the data directory. These values are not validated as settings."""
         copy = replace(self)
         members = tuple([own if each == self.own else each for each in self.members])
         object.__setattr__(copy, "node_id", own.node_id)
@@ -314,6 +315,7 @@ class NodeConfig:
 
     @property
     def election_timeout_s(self) -> float:
+        """The Raft election timeout in seconds."""
         return self.election_timeout_ms / 1000
 
     @property
@@ -323,25 +325,25 @@ class NodeConfig:
 
     @property
     def own_zone(self) -> str:
-        """The zone that this start gives the node; "" for none."""
+        """The node's configured zone, from `zone` or else from `members`; "" if it has none."""
         return self.zone or self.own.zone
 
     @property
     def client_address(self) -> Address:
-        """Where clients reach this node: the address that it tells them, or else one that is valid
-        on this machine."""
+        """The address at which clients reach this node: the advertised one, or else a local one."""
         return self.told_address or _on_this_machine(self.listen)
 
     @property
     def host_names(self) -> list[str]:
-        """What the Host header of a request may say, beside IP addresses and localhost."""
+        """The names allowed in an HTTP request's Host header, besides IP addresses and
+        localhost."""
         addresses = (self.listen, self.client_address, *(each.address for each in self.members))
         return [*self.http.hosts, *(each.host for each in addresses if is_host_name(each.host))]
 
     @property
     def told_address(self) -> Address | None:
-        """The address that clients are given. None if a node alone listens on every interface: its
-        clients stay at the address that they know."""
+        """The address advertised to clients. None for a single node that listens on every
+        interface: its clients keep using the address that they connected to."""
         if self.advertise is not None:
             return self.advertise
         if not is_every_interface(self.listen.host):

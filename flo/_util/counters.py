@@ -6,19 +6,16 @@ from flo.wire.counters import number_of
 
 
 class MaybeCounter:
-    """A result with a value that may be a counter.
-
-    This is no field, so that results compare and print as they did before.
-    """
+    """Base class of read results that adds `counter`, which does not affect equality or `repr`."""
 
     value: bytes
     _is_counter = False
 
     @property
     def counter(self) -> int | None:
-        """The number, if `incr` has written the value; None for any other value.
+        """The value as an integer if `incr` wrote it, otherwise None.
 
-        Values from before Flo 0.4.0 count as others until their next `incr`.
+        Also None for a counter that was last incremented before Flo 0.4.0.
         """
         return number_of(self.value) if self._is_counter else None
 

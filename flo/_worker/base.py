@@ -20,7 +20,7 @@ class WorkerLoopInterface(Protocol):
 
 
 class BaseWorker:
-    """How all workers start and stop."""
+    """The base class of all workers, with the methods that start and stop them."""
 
     def __init__(self) -> None:
         self._crew: WorkerLoopInterface | None = None

@@ -1,6 +1,7 @@
-"""Django integration: starts runs on commit. `flo.django.tasks` has a task backend.
+"""Django integration: starts runs when a database transaction commits.
 
-A worker needs nothing from here: it recycles Django's database connections by itself.
+`flo.django.tasks` has a backend for Django's tasks framework. Workers recycle Django's database
+connections automatically, without this module.
 """
 
 from collections.abc import Mapping

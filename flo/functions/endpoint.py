@@ -66,9 +66,7 @@ class FunctionEndpoint:
 
     @asynccontextmanager
     async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
-        """Registers the functions on entry, and on exit closes what the endpoint has opened. In
-        between the endpoint is in the list of workers, and so holds its definitions. The app's own
-        lifespan is entered first, and left last.
+        """Registers the functions on entry, and on exit closes what the endpoint has opened.
 
         Meanwhile the endpoint is listed as a worker, and so owns its function definitions. The
         app's own lifespan is entered first and exited last.

@@ -1,4 +1,4 @@
-"""Gives the views of Starlette, FastAPI, Flask and Django a runtime. Imports no framework."""
+"""Passes a job runtime to Starlette, FastAPI, Flask and Django views. Imports no framework."""
 
 import asyncio
 import inspect

@@ -1,6 +1,7 @@
-"""The Flo wire protocol without I/O, shared by servers, clients, benches and fuzzers.
+"""The Flo wire protocol without I/O, shared by servers, clients, benchmarks and fuzzers.
 
-It decodes bytes to typed requests and answers, and encodes them. See DESIGN.md.
+Converts between bytes and typed requests and responses, in protocol revisions 1 (v1) and 2 (v2).
+See DESIGN.md.
 """
 
 from flo.wire import _names  # noqa: F401

@@ -37,7 +37,7 @@ _NO_MAGIC = "not the Flo protocol: a frame does not begin with the magic number"
 
 
 class Answer(NamedTuple):
-    """The answer to one of our requests."""
+    """A decoded response, with the id of the request that it belongs to."""
 
     request_id: int
     result: Result | Refusal
@@ -46,9 +46,17 @@ class Answer(NamedTuple):
 def encode_request(
     revision: int, request_id: int, op: Op, body: Body, context: CallContext | None = None
 ) -> bytes:
-    """Encodes a request of `op`.
+    """Encodes a request as one frame.
 
-    Raises `LocalProtocolError` for invalid fields, and for what the revision cannot express.
+    Args:
+        revision: The protocol revision, 1 or 2.
+        request_id: The id that the response will carry.
+        op: The operation.
+        body: The request's fields.
+        context: Session, deadline and flags, for revision 1 only. Default: none.
+
+    Raises:
+        LocalProtocolError: A field is invalid, or the revision does not support the request.
     """
     return _join_frame(revision, request_id, op, _codec(revision, op).encode_request(body), context)
 
@@ -76,12 +84,12 @@ def _join_frame(
 
 
 class ClientConnection:
-    """Numbers requests, and matches answers to them.
+    """The client side of a connection, without I/O: encodes requests and matches responses.
 
-    Answers may come in any order. If the peer breaks the protocol, or reports that it could not
-    read a frame, `receive` raises `ProtocolError`, and the connection is unusable: outstanding
-    requests have an unknown outcome. Answers before the broken frame are still returned; the next
-    call raises.
+    Responses may arrive in any order. If the server violates the protocol, or reports an unreadable
+    frame, `receive` raises `ProtocolError` and the connection is unusable: outstanding requests
+    have an unknown outcome. Responses before the invalid frame are still returned; the next call
+    raises.
     """
 
     __slots__ = ("_buffer", "_calls", "_calls_max", "_data_bytes_max", "_failure", "_next_id")
@@ -106,7 +114,7 @@ class ClientConnection:
 
     @property
     def buffered_bytes(self) -> int:
-        """Size of the incomplete frame that is buffered."""
+        """The number of received bytes that do not yet form a complete frame."""
         return len(self._buffer)
 
     @property
@@ -117,9 +125,13 @@ class ClientConnection:
     def request(
         self, body: Body, *, context: CallContext | None = None, revision: int = 1
     ) -> tuple[int, bytes]:
-        """Returns the id and the frame of a new request, which is outstanding from now on.
+        """Encodes a request, and tracks it until its response arrives.
 
-        Raises `LocalProtocolError` as `encode_request` does, and if too many are outstanding.
+        Returns:
+            The request's id, and the frame to send.
+
+        Raises:
+            LocalProtocolError: The request cannot be encoded, or `max_outstanding` is reached.
         """
         if len(self._calls) >= self._calls_max:
             raise LocalProtocolError(
@@ -140,7 +152,7 @@ class ClientConnection:
         return request_id, frame
 
     def receive(self, data: bytes) -> list[Answer]:
-        """Returns all answers that these bytes complete, in order of arrival."""
+        """Consumes received bytes, and returns the complete responses in order of arrival."""
         if self._failure is not None:
             raise self._failure
         answers: list[Answer] = []

@@ -61,7 +61,7 @@ _unpack_header: Final = REQUEST_HEADER.unpack_from
 
 
 class Request(NamedTuple):
-    """A request. Answer it with `encode_answer`, using the same revision and id."""
+    """A decoded request. Respond with `encode_answer`, using the same revision and id."""
 
     revision: int
     request_id: int
@@ -71,17 +71,16 @@ class Request(NamedTuple):
 
     @property
     def extended(self) -> bool:
-        """Whether it came from our own client, so that refusals include reason and `ran` in v1
-        too."""
+        """Whether the request uses this package's v1 extensions, so that error responses include
+        `reason` and `ran`."""
         return self.context is not None
 
 
 class Rejected(NamedTuple):
-    """A frame to refuse, in order with the other answers; with `close`, the connection ends
-    afterwards.
+    """An invalid frame, and the error response to send in order with the other responses.
 
-    The request id is 0 if the frame could not be read. With revision 0 the client could not read
-    any answer, so `encode` returns no bytes.
+    If `close` is set, close the connection afterwards. The request id is 0 if the frame was
+    unreadable. Revision 0 means that the client cannot parse any response, so none is sent.
     """
 
     revision: int
@@ -91,18 +90,18 @@ class Rejected(NamedTuple):
     extended: bool = False
 
     def encode(self) -> bytes:
-        """The frame to send; empty if there is none."""
+        """Returns the error response as a frame, or empty bytes if none should be sent."""
         if self.revision == 0:
             return b""
         return encode_refusal(self.revision, self.request_id, self.refusal, extended=self.extended)
 
 
 class ServerConnection:
-    """Decodes requests of both revisions from one connection's bytes.
+    """The server side of a connection, without I/O: decodes v1 and v2 requests from bytes.
 
-    It never raises, whatever the input, and buffers only the start of one frame: at most
-    `max_frame_bytes` (for an import, more) and one read. A longer frame is refused after
-    reading past it, and one that is much longer from its header, which ends the connection.
+    Invalid input yields `Rejected`, never an exception. At most one incomplete frame is buffered,
+    up to `max_frame_bytes` (more for an import) plus one read. A longer frame is skipped and
+    rejected; a much longer one is rejected from its header, and closes the connection.
     """
 
     __slots__ = (
@@ -125,7 +124,8 @@ class ServerConnection:
         ops: dict[int, Op] = OPS,
         variants: dict[int, Op] | None = None,
     ) -> None:
-        """`variants`: the operations of a dialect. They apply to v1 requests without our tags."""
+        """Creates a decoder. `variants` overrides operations, by code, for the dialect of an
+        official SDK; it applies only to v1 requests without this package's extensions."""
         self._ops = ops
         self._variants = variants or None
         self._buffer = FrameBuffer()
@@ -141,16 +141,16 @@ class ServerConnection:
 
     @property
     def closed(self) -> bool:
-        """True after a frame with `close`: further bytes are ignored."""
+        """Whether a fatal protocol error has occurred, after which all input is ignored."""
         return self._closed
 
     @property
     def buffered_bytes(self) -> int:
-        """Size of the incomplete frame that is buffered."""
+        """The number of received bytes that do not yet form a complete frame."""
         return len(self._buffer)
 
     def receive(self, data: bytes) -> list[Request | Rejected]:
-        """Returns all requests and rejections that these bytes complete, in order."""
+        """Consumes received bytes, and returns the complete requests and rejections in order."""
         items: list[Request | Rejected] = []
         while data and not self._closed:
             if self._oversized is None:

@@ -13,10 +13,11 @@ Fault: TypeAlias = Literal["magic", "length", "checksum", "content", "other", "r
 
 
 class ProtocolError(ValueError):
-    """The peer sent something invalid.
+    """The peer sent invalid data.
 
-    `refusal` is a server's answer to it, or what the server answered to a client. `closes` is true
-    if the following bytes cannot be read as frames, or should not be.
+    Attributes:
+        refusal: The error response that a server should send, or that a client has received.
+        closes: Whether the connection must be closed.
     """
 
     def __init__(self, refusal: Refusal, *, closes: bool, fault: Fault = "other") -> None:

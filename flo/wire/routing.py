@@ -39,10 +39,10 @@ def routing_part(key: bytes) -> bytes:
 
 
 def stream_home(stream: bytes) -> bytes:
-    """The key that determines a stream's partition, for `partition_of`.
+    """Returns the routing key of a stream, to pass to `partition_of`.
 
-    A dead-letter stream, `<stream>.dlq`, shares the partition of its stream, so that a record can
-    move between them in one step; so does the dead-letter stream of that one, and so on.
+    A dead-letter stream, `<stream>.dlq` at any depth, shares the partition of its source stream, so
+    that a record can move between them atomically.
     """
     while stream.endswith(_DEAD_LETTER_SUFFIX) and len(stream) > len(_DEAD_LETTER_SUFFIX):
         stream = stream[: -len(_DEAD_LETTER_SUFFIX)]

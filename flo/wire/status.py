@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 
 class Status(IntEnum):
-    """The status byte of an answer. 0 is success, everything else a refusal."""
+    """The status byte of a response: 0 for success, any other value for an error."""
 
     OK = 0
     GENERIC_ERROR = 1
@@ -65,7 +65,7 @@ class Reason(IntEnum):
 
 
 class Ran(IntEnum):
-    """Whether a refused command took effect: no (safe to resend), yes, or unknown."""
+    """Whether a command that returned an error took effect: no (safe to retry), yes, or unknown."""
 
     NO = 0
     YES = 1
@@ -121,7 +121,7 @@ release raises at once, and yet as retryable, so that workers continue."""
 
 
 class Refusal(NamedTuple):
-    """Any answer but success.
+    """An error response: its reason, whether the command took effect, and a message.
 
     `wire_status` is set only if the status is more specific than the reason (reason UNCLASSIFIED,
     `FROZEN_STATUS`, and plain v1 answers, which have no reason); otherwise the reason determines
@@ -135,10 +135,10 @@ class Refusal(NamedTuple):
 
     @property
     def status(self) -> Status:
-        """The v2 status of the refusal."""
+        """The status byte of this error in protocol v2."""
         return self.wire_status or STATUS_OF_REASON[self.reason]
 
     @property
     def v1_status(self) -> Status:
-        """The v1 status of the refusal."""
+        """The status byte of this error in protocol v1."""
         return self.wire_status or V1_STATUS_OF_REASON[self.reason]

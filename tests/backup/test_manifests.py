@@ -114,7 +114,7 @@ def test_a_manifest_has_each_partition_once_and_in_order(tmp_path, numbers):
 
 @given(st.binary() | st.sampled_from([b"[" * 100_000, b" " * (5 << 20), b"9" * 5000, b"null"]))
 def test_other_content_is_no_manifest(data):
-    with _folder() as folder, pytest.raises(DamagedError, match="is not a (backup )?manifest"):
+    with _folder() as folder, pytest.raises(DamagedError, match=r"is not a (backup )?manifest"):
         read_manifest(_publish(folder, NOW_MS, ".json", data))
 
 

@@ -268,5 +268,5 @@ async def test_the_settings_name_further_hosts_and_origins(tmp_path):
     "given", [{"origins": "*"}, {"origins": ["https://a/path"]}, {"hosts": "a:9000"}]
 )
 def test_a_wrong_origin_or_host_is_refused_at_the_start(given):
-    with pytest.raises(ValueError, match="is not a valid (origin|host name): "):
+    with pytest.raises(ValueError, match=r"is not a valid (origin|host name): "):
         HttpConfig(**given)

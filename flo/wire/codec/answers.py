@@ -56,9 +56,12 @@ def encode_answer(
     extended: bool = False,
     detailed: bool = False,
 ) -> bytes:
-    """Encodes the answer to a request of `op`. `extended` and `detailed` are the request's.
+    """Encodes a result or an error as one response frame.
 
-    Raises `LocalProtocolError` for a result that the revision cannot express.
+    Pass the `revision`, `request_id`, `op`, `extended` and `detailed` values of the request.
+
+    Raises:
+        LocalProtocolError: The protocol revision cannot represent the result.
     """
     if isinstance(answer, Refusal):
         if answer.reason is Reason.WRITES_STOPPED and not extended:
@@ -132,9 +135,7 @@ def decode_refusal(revision: int, status: int, data: bytes, *, extended: bool) -
         )
     reason, ran = _REASON_RAN.unpack_from(data)
     if reason not in _REASONS or ran not in _RANS:
-        raise unreadable(
-            f"an error response has an unknown reason code ({reason}) or `ran` value ({ran})"
-        )
+        raise unreadable(f"an error response has an unknown reason {reason} or `ran` value {ran}")
     refusal = Refusal(Reason(reason), Ran(ran), _text(data[_REASON_RAN.size :]))
     if known in (refusal.status, refusal.v1_status):
         return refusal

@@ -26,14 +26,14 @@ AnyCodec: TypeAlias = Codec[Body, Result]
 
 
 class Op(NamedTuple):
-    """One operation.
+    """The definition of a protocol operation: its code, name, routing and codecs.
 
-    `kind`: a read or write of a partition, or answered by the node itself. `routing`: by the
-    request's key or queue, each of its keys, its stream (see `stream_home`), a transaction's
-    routing key, a transaction's id, all partitions, the partition that it names, the id of a
-    run, a slot, the homes of its actions, the partition with its namespace's workers, or none.
-    `idempotent`: repeating it after an unknown outcome changes nothing, so it needs no session. A
-    codec is None if the revision does not have the operation.
+    Attributes:
+        kind: Whether it reads a partition, writes one, or is handled by the receiving node.
+        routing: What selects its partitions, such as a key, a stream, a transaction id or a run id.
+        idempotent: Whether it is safe to retry after an unknown outcome, without a session.
+        v1: The codec for protocol revision 1, or None if that lacks the operation.
+        v2: The codec for protocol revision 2, or None if that lacks the operation.
     """
 
     code: int

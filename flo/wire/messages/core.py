@@ -55,18 +55,20 @@ from flo.wire.messages.workflow import WorkflowAnswer, WorkflowBody
 
 
 class CallContext(NamedTuple):
-    """What our own client sends with each request.
+    """Per-request metadata that this package's client sends as a protocol extension.
 
-    `session`, `sequence` and `floor` (the lowest unanswered sequence number) let a retry run only
-    once; `stale` allows an answer from a follower; `deadline_ms` is the time left until the
-    caller's timeout; `detailed` asks for an answer with the fields that earlier clients do not
-    read.
-
-    `pings` promises that the client sends something every few seconds until it has the answer, so
-    the node may take silence for a lost connection. With `returns`, messages and records that the
-    answer delivers are delivered again as soon as the connection ends, unless they are settled.
-    With `expires`, a record whose lease the client has never renewed until then is delivered again
-    after 30 s, whatever the group's ack timeout: the client may have died with the answer unread.
+    Attributes:
+        session: The session id. With `sequence`, it makes a retried write execute only once.
+        floor: The session's lowest sequence number that has no response yet.
+        stale: Whether a follower may serve the read.
+        deadline_ms: Milliseconds left until the caller's timeout.
+        detailed: Whether the response may include fields that earlier clients cannot parse.
+        pings: Whether the client sends keepalives while it waits, so that the node may treat
+            silence as a lost connection.
+        returns: Whether unsettled messages and records from this response are redelivered as soon
+            as the connection closes.
+        expires: Whether a record whose lease is never renewed is redelivered after 30 s, regardless
+            of the group's ack timeout, in case the client died before reading it.
     """
 
     session: int | None = None
@@ -81,12 +83,12 @@ class CallContext(NamedTuple):
 
 
 class Ping(NamedTuple):
-    """Checks that the node answers."""
+    """A request that checks whether a node responds."""
 
 
 class KvPut(NamedTuple):
-    """Stores a value. Without a TTL (None or 0) an existing one is removed; `cas` 0 means "must not
-    exist"."""
+    """A request to store a value. A TTL of None or 0 removes any expiry; `cas` 0 requires that the
+    key does not exist."""
 
     namespace: bytes
     key: bytes
@@ -179,8 +181,8 @@ class OpenSession(NamedTuple):
 
 
 class CancelWait(NamedTuple):
-    """Unblocks a request on the same connection. It is answered at once, as after a timeout, unless
-    it is just getting a result."""
+    """A request to cancel a blocking request on the same connection. That request returns at once
+    as if it had timed out, unless its result is already being produced."""
 
     request_id: int
 
@@ -194,18 +196,19 @@ class ClusterStatusRequest(NamedTuple):
 
 
 class Pong(NamedTuple):
-    """The answer to a ping."""
+    """The response to `Ping`."""
 
 
 class Stored(NamedTuple):
-    """The new version; None inside a transaction, or if the write deleted the key."""
+    """The response to a write: the key's new version, or None inside a transaction or if the write
+    deleted the key."""
 
     version: int | None
 
 
 class Value(NamedTuple):
-    """A value and its version; version 0 if it is an uncommitted change of the transaction.
-    `counter` marks one that `incr` has written."""
+    """The response to `KvGet`: a value and its version, which is 0 for a transaction's uncommitted
+    write. `counter` says whether `incr` wrote the value."""
 
     version: int
     value: bytes
@@ -213,7 +216,7 @@ class Value(NamedTuple):
 
 
 class ValueEntry(NamedTuple):
-    """One key of an mget. A missing key has version 0 and an empty value."""
+    """The result for one key of `KvMget`. A missing key has version 0 and an empty value."""
 
     key: bytes
     found: bool
@@ -223,14 +226,15 @@ class ValueEntry(NamedTuple):
 
 
 class Values(NamedTuple):
-    """The first keys of an mget. If `next_index` (v2 only) is set, continue there."""
+    """The response to `KvMget`. If `next_index` is set (v2 only), it is partial: request the keys
+    from that index again."""
 
     entries: tuple[ValueEntry, ...]
     next_index: int | None = None
 
 
 class Deleted(NamedTuple):
-    """Whether the key existed; None inside a transaction."""
+    """The response to `KvDelete`: whether the key existed, or None inside a transaction."""
 
     existed: bool | None
 
@@ -243,16 +247,16 @@ class PageEntry(NamedTuple):
 
 
 class Page(NamedTuple):
-    """One page of a scan. `cursor` continues it; None on the last page, and only there."""
+    """The response to `KvScan`: one page of keys. `cursor` is None only on the last page."""
 
     entries: tuple[PageEntry, ...]
     cursor: bytes | None
 
 
 class Counter(NamedTuple):
-    """A counter after an increment.
+    """The response to `KvIncr`: the counter's new value and version.
 
-    Inside a transaction the version is None, and the value is what v1 clients get (v2 has none).
+    Inside a transaction the version is None, and only protocol v1 returns a value.
     """
 
     version: int | None
@@ -260,20 +264,21 @@ class Counter(NamedTuple):
 
 
 class Done(NamedTuple):
-    """Success without further data."""
+    """A success response without data."""
 
 
 class Exists(NamedTuple):
-    """The version is 0 if the key is absent, or an uncommitted change of the transaction."""
+    """The response to `KvExists`. The version is 0 for a missing key, and for a transaction's
+    uncommitted write."""
 
     exists: bool
     version: int
 
 
 class PartitionRow(NamedTuple):
-    """Client addresses ("host:port") of one partition; `leader` is None if unknown.
+    """The client addresses ("host:port") of a partition's leader and replicas.
 
-    The address of a node alone may be "": its clients know one.
+    `leader` is None if unknown. A single node may report "", meaning the address already in use.
     """
 
     leader: str | None
@@ -281,18 +286,21 @@ class PartitionRow(NamedTuple):
 
 
 class PartitionTable(NamedTuple):
-    """Row i is partition i. A larger table version is newer."""
+    """The leaders and replicas of all partitions, by partition number. A higher version is
+    newer."""
 
     table_version: int
     partitions: tuple[PartitionRow, ...]
 
 
 class SessionOpened(NamedTuple):
+    """The response to `OpenSession`: the id of the new session."""
+
     session: int
 
 
 class ClusterStatus(NamedTuple):
-    """The status as a JSON document."""
+    """The response to `ClusterStatusRequest`: the node's status as a JSON document."""
 
     document: bytes
 

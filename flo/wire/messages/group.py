@@ -14,7 +14,8 @@ from flo.wire.messages.stream import READ_LIMIT_DEFAULT, StreamId, StreamRecord
 
 
 class GroupMode(IntEnum):
-    """Who gets the records of a group: any consumer, one holder, or one consumer per key."""
+    """How a consumer group distributes records: to any consumer, to one exclusive consumer, or to
+    one consumer per key."""
 
     SHARED = 0
     EXCLUSIVE = 1
@@ -22,7 +23,8 @@ class GroupMode(IntEnum):
 
 
 class GroupSettings(NamedTuple):
-    """Settings of a group. None is the default (create), or leaves a setting unchanged (configure).
+    """The settings of a consumer group. None selects the default in `GroupCreate`, and keeps the
+    current value in `GroupConfigure`.
 
     `ack_timeout_ms` 0 never redelivers automatically; `max_deliver` 0 is unlimited. `max_standbys`
     is for exclusive groups, `slots` for key_shared ones.
@@ -35,8 +37,8 @@ class GroupSettings(NamedTuple):
 
 
 class GroupCreate(NamedTuple):
-    """Creates a group. It starts at `start` (included), at the end with `tail`, else at the first
-    record."""
+    """A request to create a consumer group. It reads from `start` (inclusive), from the stream's
+    end with `tail`, or by default from the first record."""
 
     namespace: bytes
     stream: bytes
@@ -73,7 +75,7 @@ class GroupInfo(NamedTuple):
 
 
 class GroupJoin(NamedTuple):
-    """Adds a member; creates the group if needed."""
+    """A request to add a consumer to a group, creating the group if needed."""
 
     namespace: bytes
     stream: bytes
@@ -82,7 +84,7 @@ class GroupJoin(NamedTuple):
 
 
 class GroupLeave(NamedTuple):
-    """Removes a member; its records stay pending."""
+    """A request to remove a consumer from a group. Its unacknowledged records stay pending."""
 
     namespace: bytes
     stream: bytes
@@ -91,7 +93,8 @@ class GroupLeave(NamedTuple):
 
 
 class GroupRead(NamedTuple):
-    """Takes up to `limit` (1 to 1000) records: first those due for redelivery, then new ones.
+    """A request to read up to `limit` (1 to 1000) records as a group's consumer: redeliveries
+    first, then new records.
 
     Creates group and member if needed. `wait_ms` > 0 waits for the first record.
     """
@@ -105,7 +108,7 @@ class GroupRead(NamedTuple):
 
 
 class GroupAck(NamedTuple):
-    """Acknowledges records. The consumer may be empty, as only the ids count."""
+    """A request to acknowledge records by id. `consumer` may be empty."""
 
     namespace: bytes
     stream: bytes
@@ -115,7 +118,7 @@ class GroupAck(NamedTuple):
 
 
 class GroupNack(NamedTuple):
-    """Returns records for redelivery after the delay. The consumer may be empty."""
+    """A request to release records for redelivery after a delay. `consumer` may be empty."""
 
     namespace: bytes
     stream: bytes
@@ -126,10 +129,8 @@ class GroupNack(NamedTuple):
 
 
 class GroupTouch(NamedTuple):
-    """Extends the ack timeout of records, from now; None is the group's setting.
-
-    The consumer may be empty.
-    """
+    """A request to restart the ack timeout of records. A duration of None uses the group's setting.
+    `consumer` may be empty."""
 
     namespace: bytes
     stream: bytes
@@ -208,7 +209,8 @@ class GroupDlqPurge(NamedTuple):
 
 
 class GroupClaim(NamedTuple):
-    """Takes over up to `limit` (1 to 1000) pending records, from `start` (included) on.
+    """A request to transfer up to `limit` (1 to 1000) pending records to a consumer, from the id
+    `start` (inclusive).
 
     With `min_idle_ms` 0 only the consumer's own records; otherwise also those of others that were
     idle for at least that long.
@@ -237,7 +239,7 @@ class GroupList(NamedTuple):
 
 
 class GroupPending(NamedTuple):
-    """Lists records without acknowledgement, of one consumer or all."""
+    """A request to list the unacknowledged records of a group, or of one of its consumers."""
 
     namespace: bytes
     stream: bytes
@@ -246,7 +248,7 @@ class GroupPending(NamedTuple):
 
 
 class Claimed(NamedTuple):
-    """Records taken over. Continue at `cursor`, which is None after the last pending record."""
+    """The response to `GroupClaim`: the transferred records. `cursor` is None on the last page."""
 
     records: tuple[StreamRecord, ...]
     cursor: StreamId | None
@@ -261,7 +263,7 @@ class PendingEntry(NamedTuple):
 
 
 class PendingList(NamedTuple):
-    """Pending records by id."""
+    """The response to `GroupPending`: unacknowledged records, sorted by id."""
 
     entries: tuple[PendingEntry, ...]
 
@@ -275,11 +277,11 @@ class ConsumerSummary(NamedTuple):
 
 
 class GroupInfoResult(NamedTuple):
-    """A group. `cursor` is the last delivered record, `lag` the number of existing records after
-    it.
+    """The response to `GroupInfo`: a consumer group's position, settings and consumers.
 
-    No setting is None here. Only our client is told the last three: whether there are more
-    consumers than those listed, the number of dead letters, and the pauses after failures.
+    `cursor` is the id of the last delivered record, and `lag` the number of records after it. No
+    setting is None. The last three fields are sent only to this package's client: whether the
+    consumer list is truncated, the number of dead letters, and the retry backoff.
     """
 
     mode: GroupMode

@@ -53,7 +53,7 @@ class TxnBegin(NamedTuple):
 
 
 class TxnCommit(NamedTuple):
-    """Applies a transaction's changes. The id is enough to find it: v2 has no routing key here."""
+    """A request to commit a transaction by id. Protocol v2 omits the routing key."""
 
     namespace: bytes
     routing_key: bytes | None
@@ -61,7 +61,7 @@ class TxnCommit(NamedTuple):
 
 
 class TxnRollback(NamedTuple):
-    """Discards a transaction. The id is enough to find it: v2 has no routing key here."""
+    """A request to roll back a transaction by id. Protocol v2 omits the routing key."""
 
     namespace: bytes
     routing_key: bytes | None
@@ -78,7 +78,7 @@ class HistoryEntry(NamedTuple):
 
 
 class History(NamedTuple):
-    """The versions of a key, newest first; v2 allows 255."""
+    """The response to `KvHistory`: a key's versions, newest first; at most 255 in protocol v2."""
 
     entries: tuple[HistoryEntry, ...]
 
@@ -115,14 +115,15 @@ class NamespacePage(NamedTuple):
 
 
 class TxnBegun(NamedTuple):
-    """An open transaction; `pinned` is a hash of its routing key, for display only."""
+    """The response to `TxnBegin`: the transaction's id. `pinned` is a hash of its routing key, for
+    display only."""
 
     txn: int
     pinned: int
 
 
 class TxnCommitted(NamedTuple):
-    """The version of all keys that the transaction wrote, and the number of its operations."""
+    """The response to `TxnCommit`: the new version of all written keys, and the operation count."""
 
     commit_index: int
     operations: int

@@ -29,14 +29,15 @@ class StreamItem(NamedTuple):
 
 
 class StreamRecord(NamedTuple):
-    """A record of a stream.
+    """A record read from a stream.
 
-    `partition` is its index. `tier` is 0 (memory) or 1 (disk), for information only; v1 also allows
-    2 and 3. `stream` is the stream's name, which official SDKs show; empty is none.
-
-    A group's delivery has two more fields, which only our client gets: `token` identifies it among
-    those of this record, and records of the same `lane` must be handled one after the other (None:
-    at any time).
+    Attributes:
+        partition: The index of its partition within the stream.
+        tier: 0 (memory) or 1 (disk), for information only. Protocol v1 also allows 2 and 3.
+        stream: The stream's name, which official SDKs show. May be empty.
+        token: Identifies one delivery by a consumer group. Sent only to this package's client.
+        lane: The delivery's ordering group, whose records must be handled sequentially, or None.
+            Sent only to this package's client.
     """
 
     id: StreamId
@@ -50,8 +51,8 @@ class StreamRecord(NamedTuple):
 
 
 class Retention(NamedTuple):
-    """The limits of a stream. None is no limit (create), or leaves it unchanged (alter); 0 removes
-    it."""
+    """The retention limits of a stream. None means unlimited in `StreamCreate`, and unchanged in
+    `StreamAlter`; 0 removes a limit."""
 
     max_len: int | None = None
     max_age_s: int | None = None
@@ -59,10 +60,10 @@ class Retention(NamedTuple):
 
 
 class StreamAppend(NamedTuple):
-    """Appends 1 to 1000 records, and creates the stream if needed.
+    """A request to append 1 to 1000 records, creating the stream if needed.
 
-    The records get consecutive sequence numbers. They go to the given partition, else to that of
-    the key, else to 0.
+    The records get consecutive sequence numbers. Their stream partition is the specified one, or
+    else is chosen by the partition key, or else is 0.
     """
 
     namespace: bytes
@@ -93,17 +94,17 @@ class StreamRead(NamedTuple):
 
 
 class StreamInfo(NamedTuple):
-    """Returns size and ids of a stream."""
+    """A request for a stream's size, and its first and last record id."""
 
     namespace: bytes
     stream: bytes
 
 
 class StreamTrim(NamedTuple):
-    """Deletes the oldest records, up to and including `before` or beyond a limit.
+    """A request to delete a stream's oldest records: up to and including `before`, or beyond a
+    length, age or size limit.
 
-    At least one of the four is given (v2: exactly one), none is 0, and all given ones apply.
-    `dry_run` only counts.
+    Set at least one bound (in v2 exactly one), and none to 0. `dry_run` counts without deleting.
     """
 
     namespace: bytes
@@ -125,7 +126,7 @@ class StreamCreate(NamedTuple):
 
 
 class StreamAlter(NamedTuple):
-    """Changes the limits of a stream."""
+    """A request to change the retention limits of a stream."""
 
     namespace: bytes
     stream: bytes
@@ -150,13 +151,13 @@ class StreamList(NamedTuple):
 
 
 class Appended(NamedTuple):
-    """The id of the first record appended."""
+    """The response to `StreamAppend`: the id of the first appended record."""
 
     id: StreamId
 
 
 class Records(NamedTuple):
-    """Records by id, or in a group's order of delivery."""
+    """The response to `StreamRead` (records in id order) or `GroupRead` (in delivery order)."""
 
     records: tuple[StreamRecord, ...]
 
@@ -175,15 +176,15 @@ class StreamInfoResult(NamedTuple):
 
 
 class Trimmed(NamedTuple):
-    """Number of deleted records, and the sequence of the first remaining one; 0 if there is
-    none."""
+    """The response to `StreamTrim`: the number of deleted records, and the sequence number of the
+    first remaining one, or 0 if none remains."""
 
     removed: int
     first_sequence: int
 
 
 class StreamSummary(NamedTuple):
-    """One stream of a listing."""
+    """The name and size of one stream in a `StreamListing`."""
 
     name: bytes
     record_count: int
@@ -193,7 +194,7 @@ class StreamSummary(NamedTuple):
 
 
 class StreamListing(NamedTuple):
-    """One page of streams by name. `cursor` is None on the last page, and only there."""
+    """The response to `StreamList`: one page, sorted by name. `cursor` is None only on the last."""
 
     streams: tuple[StreamSummary, ...]
     cursor: bytes | None

@@ -217,7 +217,7 @@ WRONG: dict[str, Call] = {
     "id: expected a StreamID, such as record.id, not a int": lambda client, _: (
         client.stream.group_ack("s", "g", cast("list[StreamID]", [1]))
     ),
-    "invalid mode 'exclusive': expected a GroupMode": lambda client, _: client.stream.group_create(
+    "mode of 'exclusive': expected a GroupMode": lambda client, _: client.stream.group_create(
         "s", "g", StreamGroupCreateOptions(mode=cast("GroupMode", "exclusive"))
     ),
 }

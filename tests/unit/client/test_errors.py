@@ -228,23 +228,27 @@ class TestMessages:
             (
                 Refusal(Reason.ANSWER_LOST, Ran.UNKNOWN, "the leader died"),
                 UnavailableError,
-                r"the leader died \(.*NODE.*\)\. It may have been executed, .*: read before",
+                r"the leader died \(.*NODE.*\)\. It may have been executed, .*: check the",
             ),
             (
                 Hold(),
                 RequestTimeoutError,
-                r"^kv\.put of 'order:7': no answer in time \(partition \d+, 1 attempt, last at NODE,"
-                r" within 400 ms\)\. It may have been executed, .*: check the current state before retrying$",
+                r"^kv\.put of 'order:7': no answer in time \(partition \d+,"
+                r" 1 attempt, last at NODE,"
+                r" within 400 ms\)\. It may have been executed, .*: "
+                r"check the current state before retrying$",
             ),
             (
                 Lose(executed=True),
                 UnexpectedEofError,
-                r"the connection to NODE ended.*1 attempt.*check the current state before retrying$",
+                r"the connection to NODE ended.*1 attempt.*"
+                r"check the current state before retrying$",
             ),
             (
                 Garble(b"HTTP/1.1 400 Bad Request\r\n\r\n".ljust(64)),
                 ProtocolError,
-                r"NODE broke the protocol: .*not the Flo protocol.*check the current state before retrying$",
+                r"NODE broke the protocol: .*not the Flo protocol.*"
+                r"check the current state before retrying$",
             ),
         ],
     )
@@ -301,7 +305,7 @@ class TestMessages:
                 "cas_version of -1: expected the version",
                 PutOptions(cas_version=-1),
             ),
-            (ValidationError, "ttl_ms of -1: 0 to", PutOptions(ttl_ms=-1)),
+            (ValidationError, "ttl_ms of -1: must be 0 to", PutOptions(ttl_ms=-1)),
             (NamespaceTooLargeError, "64 bytes: at most 63", PutOptions(namespace="n" * 64)),
             (ValidationError, "namespace '.ud800' is not valid", PutOptions(namespace="\ud800")),
         ],

@@ -99,7 +99,8 @@ async def test_a_new_client_follows_the_majority(clusters, caplog, place):
     assert is_untouched(other)
     (warning,) = caplog.messages
     assert warning == (
-        f"the node at {other.endpoints} is not used because it belongs to another cluster: its identity"
+        f"the node at {other.endpoints} is not used because it belongs to another cluster:"
+        " its identity"
         f" is {other.identity}, not {ours.identity}"
     )
 

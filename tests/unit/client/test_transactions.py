@@ -259,7 +259,7 @@ async def test_it_has_one_namespace(there: Scripted) -> None:
     txn = await there.client.with_namespace("shop").kv.begin("{a}")
     await txn.put("{a}1", b"", PutOptions(namespace="shop"))
     assert there.last() == wire.KvPut(b"shop", b"{a}1", b"", txn=7)
-    with pytest.raises(ValidationError, match="one namespace, 'shop'"):
+    with pytest.raises(ValidationError, match="one namespace, here 'shop'"):
         await txn.put("{a}1", b"", PutOptions(namespace="other"))
     with pytest.raises(ValidationError, match="routing key is empty"):
         await there.client.kv.begin("")

@@ -183,7 +183,7 @@ def test_documents_obey_the_limit_of_values() -> None:
         (item,) = server.receive(request(KvJsonSet(NS, b"k", b"$", bytes(10)), revision))
         assert isinstance(item, Request)
         item = rejected(request(KvJsonSet(NS, b"k", b"$", bytes(11)), revision), server)
-        assert item.refusal.message == "JSON document of 11 bytes: at most 10"
+        assert item.refusal.message == "JSON document of 11 bytes: at most 10 allowed"
 
 
 @pytest.mark.parametrize(("asked", "limit"), [(0, None), (1, 1), (65, 65), (66, 65), (1 << 31, 65)])

@@ -206,7 +206,7 @@ def test_what_is_outside_its_limits_is_refused(body: Body, reason: Reason, words
 def test_a_payload_has_the_limit_of_a_value(body: Body) -> None:
     item = rejected(request(body), ServerConnection(max_value_bytes=4))
     assert item.refusal.reason is Reason.FIELD_TOO_LONG
-    assert item.refusal.message == "payload of 5 bytes: at most 4"
+    assert item.refusal.message == "payload of 5 bytes: at most 4 allowed"
     assert ServerConnection(max_value_bytes=5).receive(request(body))
 
 

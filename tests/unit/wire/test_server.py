@@ -299,7 +299,7 @@ def test_values_up_to_the_limit_pass() -> None:
     assert isinstance(item, Request)
     refused = rejected(request(KvPut(NS, b"k", bytes(101))), server)
     assert refused.refusal.reason is Reason.FIELD_TOO_LONG
-    assert refused.refusal.message == "value of 101 bytes: at most 100"
+    assert refused.refusal.message == "value of 101 bytes: at most 100 allowed"
 
 
 def test_the_largest_names_pass() -> None:
