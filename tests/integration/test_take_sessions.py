@@ -39,7 +39,9 @@ async def test_a_refused_session_is_an_error_of_the_take():
         FloClient(cluster.endpoints, retry=RetryPolicy(max_attempts=2)) as client,
     ):
         cluster.nodes[0].script = lambda each: refusal if type(each.body) is OpenSession else None
-        with pytest.raises(UnavailableError, match=r"queue\.dequeue of 'x': no leader.* 2 tries"):
+        with pytest.raises(
+            UnavailableError, match=r"queue\.dequeue of 'x': no leader.* 2 attempts"
+        ):
             await take(client, "queue")
 
 

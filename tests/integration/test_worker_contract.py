@@ -293,5 +293,5 @@ async def test_a_projection_names_the_event_that_it_fails_at(client, caplog, fir
     app.projection(on="paid", initial=int if has_state else None)(count if has_state else react)
     await client.emit("paid", {})
     async with working(client.new_worker(app)) as running:
-        await until(lambda: "stops at event" in caplog.text, timeout_s=WAIT_S)
+        await until(lambda: "is stuck at event" in caplog.text, timeout_s=WAIT_S)
         assert not running.done()

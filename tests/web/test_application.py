@@ -69,7 +69,7 @@ async def test_a_listed_origin_may_ask_and_read(client):
 
 @pytest.mark.parametrize("given", [{"origins": ["*"]}, {"hosts": ["a:1"]}, {"requests_max": 0}])
 def test_wrong_settings_are_refused(given):
-    with pytest.raises(ValueError, match=r"is no|at least 1"):
+    with pytest.raises(ValueError, match=r"is not a valid|at least 1"):
         create_app(FloClient("localhost:9000"), **given)
 
 

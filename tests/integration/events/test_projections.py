@@ -125,7 +125,7 @@ async def test_a_failing_event_stops_it_and_is_neither_skipped_nor_half_applied(
     async with working(client, app):
         info = await has_state(client, seen, "error")
         assert (info.error.endswith("(order.placed): KeyError: 'amount'"), info.behind) == (True, 2)
-        with pytest.raises(RequestTimeoutError, match="stops at event"):
+        with pytest.raises(RequestTimeoutError, match="is stuck at event"):
             await client.projections.get(seen, wait=0.2)
         assert await client.projections.get(seen) == [1]
         mended.append(True)
