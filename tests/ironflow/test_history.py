@@ -301,7 +301,7 @@ def test_a_trail_has_filters_and_pages(http, env):
     patched = events[-2]["createdAt"]
     assert trail(http, run, from_timestamp=patched)["events"] == events[-2:]
     assert trail(http, run, to_timestamp=before(patched))["events"] == events[:-2]
-    for wrong, said in ("cursor", "invalid cursor"), ("to_timestamp", "must be a time"):
+    for wrong, said in ("cursor", "invalid history cursor"), ("to_timestamp", "must be a time"):
         assert said in trail(http, run, 400, **{wrong: "x"})["message"]
     assert "is not a valid step id" in call(http, "PatchStep", 400, step_id="none")["message"]
     http.headers["X-Ironflow-Environment-ID"] += "-other"
