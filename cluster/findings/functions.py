@@ -5,7 +5,7 @@ from cluster.findings.rows import Problem
 
 UNSERVED_S = 60.0
 SERVE_OR_DELETE = (
-    "start a worker that has the function; if its code is gone, `flo action delete NAME` removes"
+    "start a worker that has the function; if its code is gone, `flo function delete NAME` removes"
     " it with its trigger and schedule"
 )
 RENAME = (
@@ -13,7 +13,7 @@ RENAME = (
     "ls` shows the workers"
 )
 DEPLOY_OR_CANCEL = (
-    "`flo run ls FUNCTION --state delayed` shows the reasons; deploy code that can replay the runs,"
+    "`flo run ls FUNCTION --state blocked` shows the reasons; deploy code that can replay the runs,"
     " or cancel them"
 )
 
