@@ -166,7 +166,7 @@ async def test_directories_that_are_not_its_own_stay_as_they_are(node, backups, 
         assert (ran.exit_code, ran.stdout) == (exit_code, "")
         return ran.stderr
 
-    assert "it has cat.png" in await refusal(node, tmp_path / "photos")
+    assert "it contains cat.png" in await refusal(node, tmp_path / "photos")
     assert "is a file" in await refusal(node, tmp_path / "photos" / "cat.png", 2)
     assert "cannot write" in await refusal(node, tmp_path / "photos" / "cat.png" / "below", 3)
     assert "is not a backup directory" in await refusal(node, tmp_path / "node-1")

@@ -72,7 +72,7 @@ async def test_another_client_is_told_of_a_release(
 async def test_who_does_not_get_it_is_told_who_has_it(client: FloClient) -> None:
     async with client.lock("report", owner="Ada"):
         assert not await client.lock("report", wait=0).acquire()
-        with pytest.raises(LockNotAcquiredError, match=r"lock:report: Ada has it"):
+        with pytest.raises(LockNotAcquiredError, match=r"lock:report: Ada holds the lock"):
             async with client.lock("report", wait="50ms"):
                 pytest.fail("two holders")
     assert await client.lock("report", wait=0).acquire()

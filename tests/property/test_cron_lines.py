@@ -110,14 +110,14 @@ def test_each_api_stores_a_plain_rule_and_warns_once_of_a_long_step(read, caplog
     assert not caplog.messages
     assert read("*/90 * * * *") == ("*/90 * * * *", "UTC")
     (warning,) = caplog.messages
-    assert "means only minute 0" in warning
+    assert "matches only minute 0" in warning
     assert "interval" in warning
 
 
 def test_the_commands_that_send_a_workflow_warn_too(tmp_path, caplog):
     (tmp_path / "w.yaml").write_text(WORKFLOW % 'cron: "0 */36 * * *"')
     _read(str(tmp_path / "w.yaml"))
-    assert "means only hour 0" in caplog.text
+    assert "matches only hour 0" in caplog.text
 
 
 def test_two_zones_are_refused():
@@ -135,6 +135,6 @@ def test_two_zones_are_refused():
 def test_jobs_store_numbers_and_know_only_utc(caplog):
     assert flowli_rule("TZ=UTC @daily") == "0 0 * * *"
     assert flowli_rule("*/90 8-12/2 * * SAT-7") == "*/90 8,10,12 * * 0,6"
-    assert "means only minute 0" in caplog.text
+    assert "matches only minute 0" in caplog.text
     with pytest.raises(FlowliSchedulingError, match="timezone="):
         flowli_rule("TZ=Asia/Tokyo @daily")

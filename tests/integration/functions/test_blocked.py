@@ -237,7 +237,7 @@ async def test_a_failure_beside_a_branch_that_is_slower_in_a_replay_ends_the_run
 
 @pytest.mark.parametrize(
     ("edition", "reason"),
-    [(1, "the compensation 'recall'"), (2, "compensate recall#1), and the code leaves it out")],
+    [(1, "the compensation 'recall'"), (2, "compensate recall#1), and the code skips that step")],
 )
 async def test_a_rollback_waits_for_the_code_of_an_undo(node, client, edition, reason):
     undone = []

@@ -98,7 +98,7 @@ def test_what_a_run_waits_for(kind: str, reason: str) -> None:
     step = RunStep(0, "0", "go on", kind, "open", b"", "r2", "", 1, now_ms() + 100_000_000)
     found = reasons(replace(RUN, status=replace(READY, state="waiting"), steps=(step,) * 9))
     assert reason in found[0]
-    assert found[5:] == ["It has 9 open waits in all."]
+    assert found[5:] == ["The run has 9 open waits in all."]
 
 
 @pytest.mark.parametrize(

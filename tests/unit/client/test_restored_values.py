@@ -148,7 +148,7 @@ def test_json_of_others_and_of_earlier_releases_goes_through_the_constructor():
     assert codec_of(Price).decode(b'{"cents": 5}', "it").cents == 500
     assert isinstance(codec_of(Ticket).decode(b"{}", "it").id, UUID)
     for data in (b'{"cents": -1}', b'{"cents": -1, "@flo.initialized": true}'):
-        with pytest.raises(ValidationError, match="Price refuses it: negative"):
+        with pytest.raises(ValidationError, match="Price rejected the value: negative"):
             codec_of(Price).decode(data, "it")
 
 

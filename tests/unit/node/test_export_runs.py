@@ -227,7 +227,7 @@ async def test_what_exists_stays_and_times_go_on(runs, other):
         ({"steps": [{"kind": "sleep", "status": "open"}] * 1001}, "1001 of them open"),
         ({"steps": [{"kind": "nap"}]}, r"steps\[0\]: 'kind' must be one of"),
         ({"notes": {}}, "a list of objects"),
-        ({"colour": 1}, "'colour' is not a field"),
+        ({"colour": 1}, "unknown field 'colour'"),
     ],
 )
 async def test_a_mistake_is_named(runs, change, words):
