@@ -24,6 +24,9 @@ _FIRST_SLICES: Final = 3
 """Longer than that, so that ordinary entries do not rest."""
 LARGE_ENTRY_BYTES = 16 << 20
 """A node applies and stores one entry at a time whose `Meter` is above this."""
+BUFFERED_BYTES_MAX = 40 << 20
+"""After a store of more changes, LMDB's buffers are freed."""
+_CHECKPOINT_WAIT_S: Final = 3.0
 _AGAIN_S: Final = 0.5
 """Delay before storing is tried again after the disk was full."""
 _MAP_FULL: Final = (
@@ -59,6 +62,7 @@ class EntryApplier:
         """`large_entries` is that of the node's `MemoryBudget`."""
         self._large_entries = [] if large_entries is None else large_entries
         self._is_large = False
+        self._has_buffers = False
         self._partition_id = partition_id
         self._group = group
         self._log = log
@@ -158,14 +162,26 @@ class EntryApplier:
         entries, replica = self._entries, self._replica
         replica.rests.meter.nbytes = 0 if entries else replica.unstored_bytes
         if self.disk_full or not entries:
+            nbytes = replica.unstored_bytes
             replica.store()
+            if nbytes > BUFFERED_BYTES_MAX:
+                self._await_checkpoint()
+                self._has_buffers = not replica.free_buffers()
         if entries:
             self._results = replica.apply(entries, self._log.durable_index, self._has_time)
+
+    def _await_checkpoint(self) -> None:
+        """Buffers can be freed only at a checkpoint, and the next large entry needs the memory."""
+        until = self._clock.monotonic() + _CHECKPOINT_WAIT_S
+        while self._replica.awaits_checkpoint and self._clock.monotonic() < until:
+            self._slices.pause()
 
     def store(self) -> None:
         """Stores applied changes, unless the disk was full a moment ago, or that is for `run`."""
         if self._must_wait or self.has_long_work:
             return
+        if self._has_buffers:
+            self._has_buffers = not self._replica.free_buffers()
         try:
             self._replica.store()
         except StoreFull as error:

@@ -432,6 +432,26 @@ class Replica:
             pace.stored(nbytes)
         self._usable = True
 
+    @property
+    def awaits_checkpoint(self) -> bool:
+        """Whether the store has checkpoints, and the newest lacks a stored entry."""
+        store = self._store
+        return isinstance(store, LmdbStore) and 0 < store.checkpoints.index < self.stored_index
+
+    def free_buffers(self) -> bool:
+        """See `LmdbStore.free_buffers`; false if it should be tried again later."""
+        store = self._store
+        if not isinstance(store, LmdbStore) or self.is_degraded:
+            return True
+        if not store.checkpoints.is_current:
+            return False
+        self._usable = False
+        self._reading.close()
+        is_freed = store.free_buffers()
+        self._changes.move_to(self._begin_read())
+        self._usable = True
+        return is_freed
+
     def close(self) -> None:
         """Stores the remaining changes if possible (the log has them too), and closes the
         replica."""

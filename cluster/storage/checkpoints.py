@@ -65,6 +65,16 @@ class LmdbCheckpoints:
         """Whether the newest checkpoint has the last commit."""
         return not self._is_first and self._pins[0].id() == self._env.info()["last_txnid"]
 
+    @property
+    def can_reopen(self) -> bool:
+        """Whether the only open transaction is a pin that a new environment could take again."""
+        readers = [line.rpartition(" ")[2] for line in self._env.readers().splitlines()]
+        return self.is_current and sum([each.isdigit() for each in readers]) == 1
+
+    def move_to(self, env: lmdb.Environment) -> None:
+        """Call it after `can_reopen`, before the next write."""
+        self._env, self._pins = env, [env.begin()]
+
     def committed(self, grown_bytes: int) -> None:
         """LMDB does not tell what a commit writes. Without free pages the file grows by that much,
         and commits that reuse pages are assumed to be as large."""

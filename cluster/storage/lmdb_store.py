@@ -196,6 +196,8 @@ class LmdbStore:
         self.path = Path(path)
         self._file = self.path / "data.mdb"
         self._sync_lock = Lock()
+        self._copies_lock = Lock()
+        self._copies = 0
         self._sync_error: Exception | None = None
         self._live_bytes: int | None = None
         self._trust = IntegrityMarkers(self.path, boot_id)
@@ -204,20 +206,7 @@ class LmdbStore:
         file_bytes = self._file.stat().st_size if self._file.exists() else 0
         self.map_bytes = map_bytes_for(file_bytes, growth_bytes)
         self.read_ahead = ReadAhead(self._file)
-        try:
-            self._env = lmdb.open(
-                os.fspath(path),
-                map_size=self.map_bytes,
-                max_dbs=len(Table),
-                sync=False,
-                metasync=False,
-                writemap=False,  # with it, a full disk is a SIGBUS
-                **({} if file_bytes else _OLDEST_FORMAT),
-            )
-        except lmdb.MemoryError as unmapped:
-            raise no_address_space(self._file) from unmapped
-        except DAMAGE as error:
-            raise CorruptState(f"{path}: {error}") from error
+        self._env = self._open_env(is_new=not file_bytes)
         try:
             self._check_length()
             self._length = self.used_bytes
@@ -235,6 +224,50 @@ class LmdbStore:
         self._reader: _Reader | None = None
         self._pinned: list[PinnedState] = []
         self.holes = HolePuncher(self._tables, self._file)
+
+    def _open_env(self, *, is_new: bool) -> lmdb.Environment:
+        try:
+            return lmdb.open(
+                os.fspath(self.path),
+                map_size=self.map_bytes,
+                max_dbs=len(Table),
+                sync=False,
+                metasync=False,
+                writemap=False,  # with it, a full disk is a SIGBUS
+                **(_OLDEST_FORMAT if is_new else {}),
+            )
+        except lmdb.MemoryError as unmapped:
+            raise no_address_space(self._file) from unmapped
+        except DAMAGE as error:
+            raise CorruptState(f"{self.path}: {error}") from error
+
+    def free_buffers(self) -> bool:
+        """Reopens the file, since LMDB keeps the page buffers of its largest commit until it is
+        closed. Call it between commits. False, without an effect, while a reader or a checkpoint
+        needs the environment. Raises `DiskFailed`."""
+        self.end_write()
+        with self._copies_lock:
+            if self._copies or not self.checkpoints.can_reopen:
+                return False
+            self._env.close()
+            try:
+                self._env = self._open_env(is_new=False)
+                self._tables.move_to(self._env)
+                self.checkpoints.move_to(self._env)
+            except (lmdb.Error, OSError, CorruptState) as error:
+                raise DiskFailed(self._file, "reopened", error) from error
+        self.read_ahead.note_new_map()
+        return True
+
+    @contextmanager
+    def _copying(self) -> Generator[None]:
+        with self._copies_lock:
+            self._copies += 1
+        try:
+            yield
+        finally:
+            with self._copies_lock:
+                self._copies -= 1
 
     def pin(self) -> PinnedState:
         """The last commit, for other threads. It is closed with the store at the latest."""
@@ -291,6 +324,10 @@ class LmdbStore:
         Reads and writes continue meanwhile. Raises OSError, CorruptState, and SyncFailed if the
         disk has lost writes: then the copy may lack them, and the log must keep them.
         """
+        with self._copying():
+            self._copy_to(descriptor)
+
+    def _copy_to(self, descriptor: int) -> None:
         try:
             with self.read_ahead.sequential():
                 self._env.copyfd(descriptor, compact=True)

@@ -34,6 +34,11 @@ class Tables:
             walk.tables()  # Before LMDB reads them.
         self.databases = [self._find(table) for table in Table]
 
+    def move_to(self, env: lmdb.Environment) -> None:
+        """Continues with the same file, which was reopened."""
+        self.env = env
+        self.databases = [self._find(table) for table in Table]
+
     def walk(self, transaction: int) -> Walk | None:
         """None for a file of an unknown format. Raises OSError."""
         path = Path(self.env.path())

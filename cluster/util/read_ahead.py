@@ -58,6 +58,12 @@ class ReadAhead:
         state. After it, a replica needs a warm cache to keep up with its leader."""
         self._is_replay, self._period = is_on, -1
 
+    def note_new_map(self) -> None:
+        """A new map of the file has the kernel's default."""
+        with self._lock:
+            self._is_off = False
+        self._update(0)
+
     @contextmanager
     def sequential(self) -> Generator[None]:
         """Keeps it on while the whole file is read, in any thread."""

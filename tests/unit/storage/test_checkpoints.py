@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+from contextlib import closing
 
 import lmdb
 import pytest
@@ -132,3 +133,19 @@ def test_a_copy_is_rolled_back_and_its_source_stays(store, tmp_path):
     before = source.read_bytes()
     assert value_in(tmp_path / "copy", source=source) == b"old"
     assert source.read_bytes() == before
+
+
+def test_buffers_are_freed_only_when_nothing_needs_the_environment(store):
+    assert not store.free_buffers()
+    store.checkpoints.begin(2)()
+    assert not store.free_buffers()
+    store.checkpoints.end(is_durable=True)
+    for use in (store.read, store._copying, lambda: closing(store.pin())):
+        with use():
+            assert not store.free_buffers()
+    before = store._env
+    assert store.free_buffers()
+    assert store._env is not before
+    write(store, b"end", 20)  # Without a pin, these would overwrite the checkpoint.
+    store.discard()
+    assert value_in(store.path) == b"new"
