@@ -180,6 +180,9 @@ QUOTAS: Final = 20
 REWORDED_TEXTS: Final = 20
 """From this level on the messages in `primitives/stored_texts.py` have their present wording."""
 
+WRITE_MEMORY: Final = 20
+"""From this level on a Redis write may carry a limit of its memory."""
+
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
 """In the number of a LEVEL entry: the cluster is new, and gets the defaults of the level."""

@@ -242,6 +242,7 @@ class NodeAssembly:
         )
         self.dispatcher.overtime.on_sign = self._handler.pulses.expect_pauses
         admission.large_redis.level = self._highest_level
+        admission.large_redis.memory_bytes = config.limits.memory_bytes_max * config.member_count
         self.postman = OutboxRelay(
             self.partitions, self.dispatcher, devices.clock, config.limits.batch_bytes_max
         )
@@ -266,7 +267,7 @@ class NodeAssembly:
         nodes' releases do, and the leader has the last word."""
         data, levels = self._data, [each.replica.level for each in self.partitions.values()]
         if not levels and self.upgrade.lacking(LARGE_REDIS) is None:
-            return LARGE_REDIS
+            levels = [LARGE_REDIS]
         return max([data.directory.level, data.directory.bootstrap_level(), *levels])
 
     def _route(self, admission: Admission, keyring: Keyring) -> None:

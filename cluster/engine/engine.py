@@ -79,6 +79,8 @@ class Engine:
         origins: Sequence[str],
         hosts: Sequence[str],
         folder: Path,
+        *,
+        memory_bytes: int,
     ) -> None:
         """Serves Ironflow's API from now on. Call it once; the socket stays the caller's."""
 
@@ -87,7 +89,15 @@ class Engine:
             server = await asyncio.to_thread(
                 importlib.import_module, "cluster.engine.ironflow.server"
             )
-            await server.serve(listener, self._gateway_of, porter, origins, hosts, folder=folder)
+            await server.serve(
+                listener,
+                self._gateway_of,
+                porter,
+                origins,
+                hosts,
+                folder=folder,
+                memory_bytes=memory_bytes,
+            )
 
         if not self._is_stopping:
             self._spawn(serve())

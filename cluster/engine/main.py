@@ -164,7 +164,10 @@ async def _serve_api(
         gate, None if certificates is None else certificates.context, keys.order
     )
     folder = Path(settings["folder"])
-    engine.serve_api(listener, porter, settings["origins"], settings["hosts"], folder)
+    memory = settings.get("memory_bytes", MEMORY_BYTES_MAX)
+    engine.serve_api(
+        listener, porter, settings["origins"], settings["hosts"], folder, memory_bytes=memory
+    )
     while True:
         gate.tick()
         if certificates is not None:

@@ -11,6 +11,7 @@ from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.levels import ORIGINS
 from cluster.primitives.kv.queries import MGET
 from cluster.primitives.kv.retained_versions import COUNTER
+from cluster.primitives.redis.limits import MEMORY_SHIFT
 from cluster.primitives.runs.operations import WITH_LATER_FIELDS
 from cluster.primitives.table import READS, topics_of
 from cluster.primitives.transfer.export_queries import EXPORT
@@ -54,6 +55,7 @@ from flo.wire.messages.node import (
     NodeListRequest,
 )
 from flo.wire.messages.queue import QueueList
+from flo.wire.messages.redis import REDIS_TAKE, REDIS_WRITE
 from flo.wire.messages.run import TxnCommitPosts
 from flo.wire.messages.secret import SecretOpen, SecretSeal
 from flo.wire.messages.stream import StreamList
@@ -239,7 +241,7 @@ class Router:
         if operation.bounded:
             args = (*args, min(self._answer_bytes_max, ask.asker.answer_bytes_max))
         elif operation.grows:
-            args = (*args, self._value_bytes_max(ask.asker))
+            args = (*args, self._size_limits(operation.code, ask.asker))
         assert not wait_ms or topics_of(operation.code, args), "this operation cannot block"
         if operation.slot is None:
             partition = self._homes.partition_of(body.namespace, name_of(body))
@@ -252,6 +254,10 @@ class Router:
         else:
             call = dispatcher.read(partition, code, args, ask.context, finished, wait_s=wait_s)
         return call if wait_ms or door == RESP else None
+
+    def _size_limits(self, code: int, asker: "ProtocolLimits") -> int:
+        mib = self.admission.large_redis.write_mib_max() if code in (REDIS_WRITE, REDIS_TAKE) else 0
+        return mib << MEMORY_SHIFT | self._value_bytes_max(asker)
 
     def _value_bytes_max(self, asker: "ProtocolLimits") -> int:
         if asker.door == RESP and self.admission.large_redis.is_allowed():

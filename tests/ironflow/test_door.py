@@ -216,7 +216,7 @@ async def test_a_stop_ends_calls_watches_and_work(door, monkeypatch):
 
 
 async def test_calls_and_bodies_at_once_are_limited(door, monkeypatch):
-    monkeypatch.setattr(bodies, "BODIES_BYTES_MAX", 30_000)
+    door.api._budget.bytes_max = 30_000
     large = b"POST /echo/wait/x HTTP/1.1\r\ncontent-length: 20000\r\n\r\n" + b"x" * 20_000
     async with door.raw(large):
         await until(lambda: door.waiting)

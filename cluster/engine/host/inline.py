@@ -76,7 +76,10 @@ class InlineEngine:
             desk = partial(run_order, self._site.router)
             porter = GateAuthenticator(self._site.access.gate, self._site.tls, desk)
             origins, hosts = config.http.origins, config.host_names
-            self._engine.serve_api(listener, porter, origins, hosts, self._site.folder)
+            memory = config.limits.memory_bytes_max * config.member_count
+            self._engine.serve_api(
+                listener, porter, origins, hosts, self._site.folder, memory_bytes=memory
+            )
 
     def was_heard(self) -> bool:
         return self._engine is not None

@@ -17,6 +17,7 @@ from uvicorn.server import ServerState
 
 from cluster.engine.auth import Authenticator
 from cluster.engine.ironflow.http.app import Api
+from cluster.engine.ironflow.http.bodies import Budget
 from cluster.engine.ironflow.http.connections import (
     HEAD_S,
     IDLE_S,
@@ -49,9 +50,12 @@ async def serve(
     hosts: Sequence[str],
     *,
     folder: Path | None = None,
+    memory_bytes: int,
 ) -> None:
     """Runs until it is cancelled. The socket stays open."""
-    await Server(Api(ROUTES, gateway_of, porter, origins, hosts, folder=folder), listener).run()
+    budget = Budget(memory_bytes)
+    api = Api(ROUTES, gateway_of, porter, origins, hosts, folder=folder, budget=budget)
+    await Server(api, listener).run()
 
 
 class Server:

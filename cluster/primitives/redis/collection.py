@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.retained_versions import CHUNKED, HASH, LIST, SET, STREAM, STRING, ZSET
-from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
@@ -137,7 +136,8 @@ class Collection:
             self.db.delete(self.key, with_elements=False)
 
     def copy_to(self, key: bytes) -> None:
-        self.db.spend(self.count, WRITE_COST * self.nbytes)
+        self.db.spend(self.count, 0)
+        self.db.spend_on_copies(self.count * (2 if self.kind == ZSET else 1), self.nbytes)
         copy = Collection(self.db, key, self.kind, None)
         copy.count, copy.nbytes, copy.expires_at_ms = self.count, self.nbytes, self.expires_at_ms
         copy.extra = self.extra

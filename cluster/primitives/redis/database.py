@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import count
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from cluster.levels import CHUNKED_STRINGS, FIRST, LARGE_REDIS
+from cluster.levels import CHUNKED_STRINGS, FIRST, LARGE_REDIS, WRITE_MEMORY
 from cluster.primitives.kv import chunks, keyspace
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv.chunks import CHUNK_BYTES, WHOLE_BYTES_MAX
@@ -13,7 +13,14 @@ from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.retained_versions import CHUNKED, STRING
 from cluster.primitives.kv.traces import may_have_lived
 from cluster.primitives.redis import replies
-from cluster.primitives.redis.limits import LARGE, SMALL, WRITE_COST
+from cluster.primitives.redis.limits import (
+    ELEMENT_MEMORY,
+    LARGE,
+    MEMORY_SHIFT,
+    SMALL,
+    WRITE_COST,
+    too_much_memory,
+)
 from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchError
 from cluster.primitives.redis.seeded_random import SeededRandom
@@ -55,6 +62,7 @@ class Database:
         "_last_full",
         "_last_key",
         "_last_stored",
+        "_memory_max",
         "_set_strings",
         "_stamp_ms",
         "changes",
@@ -73,6 +81,7 @@ class Database:
         "nbytes",
         "now_ms",
         "prefix",
+        "reserved",
         "resp3",
         "rests",
         "revision",
@@ -104,6 +113,9 @@ class Database:
         """True if no word of its commands can be longer than that."""
         self.elements = 0
         self.nbytes = 0
+        self.reserved = 0
+        """Memory that `elements` and `nbytes` do not show. The next `spend` checks it."""
+        self._memory_max = 0
         self.extra_work = 0
         """Work that no limit of elements counts: the time of scripts."""
         self.changes = 0
@@ -141,8 +153,12 @@ class Database:
         self.set_level(view.level)
         self.rests = view.rests
 
-    def write_in(self, context: Context, value_bytes_max: int, packed: bytes = b"") -> None:
-        """`packed` has all the commands that will run, if they are known."""
+    def write_in(self, context: Context, size_limits: int, packed: bytes = b"") -> None:
+        """`packed` has all the commands that will run, if they are known. For `size_limits`, see
+        `MEMORY_SHIFT`."""
+        value_bytes_max = size_limits & ((1 << MEMORY_SHIFT) - 1)
+        if size_limits != value_bytes_max and context.level >= WRITE_MEMORY:
+            self._memory_max = size_limits >> MEMORY_SHIFT << 20
         self.words_fit = 0 < len(packed) <= value_bytes_max
         self.context = context
         self.set_level(context.level)
@@ -170,11 +186,20 @@ class Database:
         rests.left -= 1 + (nbytes >> 12)
         if rests.left < 0:
             rests.offer()
+        if self._memory_max and (self.is_atomic or not self._has_written):
+            memory = self.nbytes + self.reserved + ELEMENT_MEMORY * self.elements
+            if memory > self._memory_max:
+                raise TooMuchError(too_much_memory(self._memory_max))
         if self.elements <= limits.elements and self.nbytes <= limits.read_bytes:
             return
         if self.is_atomic or not self._has_written:
             is_many = self.elements > limits.elements
             raise TooMuchError(limits.too_many if is_many else limits.too_many_bytes)
+
+    def spend_on_copies(self, rows: int, nbytes: int) -> None:
+        """For new rows with elements that were counted when they were read."""
+        self.reserved += ELEMENT_MEMORY * rows
+        self.spend(0, WRITE_COST * nbytes)
 
     def spend_on_chunk(self, row: bytes) -> None:
         """A chunk counts as written once in a request, as only its last content takes memory."""
@@ -199,7 +224,7 @@ class Database:
     def take_work(self) -> int:
         """Starts the limits anew; returns the work so far, in elements."""
         work = self.elements + (self.nbytes >> 12) + self.extra_work
-        self.elements = self.nbytes = self.extra_work = 0
+        self.elements = self.nbytes = self.reserved = self.extra_work = 0
         self._has_written = False
         return work
 

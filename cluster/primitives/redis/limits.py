@@ -14,6 +14,18 @@ from flo.wire.messages.redis import (
 
 WRITE_COST: Final = 8
 """A written byte counts as so many bytes read."""
+ELEMENT_MEMORY: Final = 256
+"""What an element, and each further row for it, counts in the memory limit of a write."""
+MEMORY_SHIFT: Final = 32
+"""The last field of a write has the size limit of values in so many bits. The higher ones have the
+memory limit in MiB, or 0 for none."""
+
+
+def too_much_memory(nbytes: int) -> str:
+    return (
+        f"ERR the write needs more than {nbytes >> 20} MiB of memory: work in smaller parts, or"
+        " give the nodes more memory (memory_bytes_max)"
+    )
 
 
 class Limits:

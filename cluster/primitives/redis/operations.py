@@ -76,11 +76,11 @@ def _read(view: View, args: Sequence[object]) -> ReadResult:
 
 
 def _write(context: Context, command: WriteCommand) -> Result:
-    _, _, _, _, namespace, flags, packed, watched, value_bytes_max = command
+    _, _, _, _, namespace, flags, packed, watched, size_limits = command
     if context.redis_work >= running.ENTRY_WORK_MAX:
         return running.NOT_YET
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
-    db.write_in(context, value_bytes_max, packed)
+    db.write_in(context, size_limits, packed)
     commands = running.decode(packed, db.limits.commands, db.rests)
     if commands is None:
         return running.MALFORMED

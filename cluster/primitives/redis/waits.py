@@ -90,7 +90,7 @@ def blocking_of(namespace: bytes, flags: int, packed: bytes) -> BlockingRequest:
 
 
 def take(context: Context, command: TakeCommand) -> Result:
-    _, _, _, _, namespace, flags, packed, value_bytes_max = command
+    _, _, _, _, namespace, flags, packed, size_limits = command
     blocking = blocking_of(namespace, flags, packed)
     commands, wait = blocking.commands, blocking.wait
     if not commands:
@@ -98,7 +98,7 @@ def take(context: Context, command: TakeCommand) -> Result:
     has_waited = flags & WAITED != 0
     flags &= TAGGED | RESP3
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
-    db.write_in(context, value_bytes_max, packed)
+    db.write_in(context, size_limits, packed)
     if not running.is_here(db, commands, context):
         return running.ELSEWHERE
     # If it is put off, the door calls again: after an empty reply with the flag.

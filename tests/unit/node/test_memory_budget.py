@@ -7,12 +7,16 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.config.limits import Limits
+from cluster.engine.ironflow.calls import ApiError
+from cluster.engine.ironflow.http.bodies import Body, Budget
 from cluster.engine.ironflow.large_replies import ReplyPermit, reply_grows_to
 from cluster.errors import ConfigError
+from cluster.gate.large_redis import RedisLimitsSwitch
 from cluster.gate.refusals import SCANS_FULL
 from cluster.partition.long_reads import MEMORY_WAIT_S
 from cluster.partition.reads import DAMAGED_ROW
 from cluster.partition.screening import DamagedRowFilter
+from cluster.primitives.redis.limits import MEMORY_SHIFT
 from cluster.primitives.redis.replies import bulks
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.protocols.resp.batcher import CommandBatcher
@@ -26,10 +30,11 @@ from cluster.state.sessions import Sessions
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.wal_config import WalConfig
 from cluster.util.byte_budget import ByteBudget
-from flo.wire.messages.redis import RedisReplies
+from flo.wire.messages.redis import SCRIPTED, TAGGED, RedisReplies
 from tests.support.resting import rest_everywhere
 from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import SmallCluster
+from tests.unit.state.redis_bench import RedisBench, redis
 
 MIB = 1 << 20
 ITEMS = [b"%0500d" % number for number in range(40)]
@@ -257,3 +262,107 @@ async def test_large_replies_of_the_engine_are_built_in_turn():
 def test_a_tiny_budget_is_refused():
     with pytest.raises(ConfigError, match="at least 256 MiB"):
         Limits(memory_bytes_max=1024)
+
+
+def test_the_engine_counts_bodies_with_their_values():
+    budget, text, dense = Budget(1024 * MIB), bytes(8 * MIB), b"{}," * (2 * MIB)
+    for data, count in ((text, 8), (dense, 1)):
+        bodies = [Body(budget) for _ in range(count)]
+        assert all(each.inflated(data, "") is data for each in bodies)
+        with pytest.raises(ApiError, match="too many large calls"):
+            Body(budget).inflated(data, "")
+        assert Body(budget).inflated(b"{}", "") == b"{}"
+        for each in bodies:
+            each.release()
+        assert budget.taken == 0
+    report = Body(budget)
+    report.most = 32 * MIB
+    with pytest.raises(ApiError, match="memory_bytes_max"):
+        report.inflated(2 * dense, "")
+
+
+@pytest.mark.parametrize(
+    ("nbytes", "level", "expected"),
+    [(1024 * MIB, 20, 576), (256 * MIB, 20, 384), (1024 * MIB, 19, 0), (2048 * MIB - 2, 20, 0)],
+)
+def test_the_memory_limit_of_writes_follows_budget_and_level(nbytes, level, expected):
+    large = RedisLimitsSwitch()
+    large.memory_bytes, large.level = nbytes, lambda: level
+    assert large.write_mib_max() == expected
+
+
+def test_a_short_command_that_needs_too_much_memory_changes_nothing():
+    cluster = SmallCluster(owners=(1,), nodes=(1,), wal_config=WalConfig(segment_bytes=8 * MIB))
+    client = Connection(cluster)
+    client(["SADD", "set", *[bytes([n]) * MIB for n in range(2)]], "SET target old")
+    cluster.nodes[1].router.admission.large_redis.memory_bytes = 256 * MIB
+    assert "384 MiB of memory" in client("SUNIONSTORE target" + " set" * 190).message
+    assert client("GET target") == b"old"
+    assert client("SUNIONSTORE target set") == 2
+
+
+def with_one_mib(command):
+    return (*command[:-1], 1 << MEMORY_SHIFT | command[-1])
+
+
+@pytest.mark.parametrize("level", [19, 20])
+def test_every_kind_of_copy_keeps_to_the_memory_limit_of_its_entry(level):
+    bench, members = RedisBench(level=level), range(2500)
+    bench(["SADD", "set", *members])
+    bench(["ZADD", "zset", *[word for each in members for word in (0, each)]])
+    for command in (
+        "SUNIONSTORE target set",
+        "ZUNIONSTORE target 1 set",
+        "ZRANGESTORE target zset 0 1500",
+        "GEOSEARCHSTORE target zset FROMMEMBER 0 BYRADIUS 1 km COUNT 1200 ANY",
+        "COPY set target REPLACE",
+        "SORT set STORE target",
+        "ZPOPMIN zset 2500",
+    ):
+        (reply,) = bench.one(with_one_mib(redis(command)))[2]
+        assert (b"memory_bytes_max" in reply) == (level == 20), command
+        assert bench("EXISTS target") == (level == 19)
+    assert bench("ZCARD zset") == (2500 if level == 20 else 0)
+
+
+@pytest.mark.parametrize(("copies", "keys"), [(3, 4), (30, 1)])
+def test_the_writes_of_a_script_count_together(copies, keys):
+    bench, script = RedisBench(), f"for n = 1, {copies} do redis.call('copy', 'set', n) end"
+    bench(["SADD", "set", *ITEMS])
+    command = with_one_mib(redis(["EVAL", script, 0], flags=TAGGED | SCRIPTED))
+    with bench.replica.view() as (txn, stamp_ms):
+        effects = bench.replica.begin_round(txn, stamp_ms).run(command)
+    assert effects[-1] == MIB
+    assert (b"memory_bytes_max" in bench.one(effects)[2][0]) == (keys == 1)
+    assert bench("DBSIZE") == keys
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_the_buffers_of_a_large_store_are_freed_at_its_checkpoint(tmp_path, monkeypatch, is_late):
+    def checkpoint(index):
+        store.checkpoints.begin(index)()
+        store.checkpoints.end(is_durable=True)
+
+    store = LmdbStore(tmp_path, boot_id="boot")
+    monkeypatch.setattr("tests.unit.node.small_cluster.MemoryStore", lambda: store)
+    monkeypatch.setattr("cluster.partition.replica.LONG_STORE_BYTES", 10_000)
+    monkeypatch.setattr("cluster.partition.applying.BUFFERED_BYTES_MAX", 10_000)
+    cluster = SmallCluster(owners=(1,), nodes=(1,), wal_config=WalConfig(segment_bytes=8 * MIB))
+    partition, before = cluster.nodes[1].partitions[0], store._env
+    checkpoint(1)
+    send(cluster, ["RPUSH", "list", *ITEMS])
+    for _ in range(50):
+        turn(cluster)
+    assert partition.is_changing
+    if is_late:
+        cluster.clock.advance(3)
+        cluster.settle()
+    assert store._env is before
+    checkpoint(partition.replica.stored_index)
+    cluster.settle()
+    if is_late:
+        partition.store()
+    assert store._env is not before
+    assert Connection(cluster)("RPUSH list last", WHOLE) == [*ITEMS, b"last"]
+    partition.replica.close()
+    store.close()

@@ -66,6 +66,7 @@ class Api:
         hosts: Iterable[str] = (),
         *,
         folder: Path | None = None,
+        budget: Budget | None = None,
     ) -> None:
         self.folder = folder
         self._router = Router([audited(each, call_of(each)) for each in routes])
@@ -75,7 +76,7 @@ class Api:
         self._guard = OriginGuard(origins, hosts)
         self._common: Headers = [*_ALWAYS, (b"vary", b"Origin")] if origins else _ALWAYS
         self._parts: dict[object, object] = {}
-        self._budget = Budget()
+        self._budget = budget or Budget()
         self._permits = asyncio.Semaphore(LARGE_REPLIES_MAX)
         self._counts = self.part(Counts)
         self.tasks: set[asyncio.Task[None]] = set()

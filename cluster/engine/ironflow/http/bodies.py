@@ -9,9 +9,14 @@ from cluster.engine.ironflow.errors import too_large
 
 BODY_BYTES_MAX = 8 << 20
 """As it is sent, and inflated."""
-BODIES_BYTES_MAX = 128 << 20
-"""Of all calls under way. Small bodies pass beyond it, so heartbeats do."""
 SMALL_BYTES = 16 << 10
+"""Such bodies pass beyond the budget, so heartbeats do."""
+_BUDGET_BYTES_MIN = 40 << 20
+"""More than the longest report of a job."""
+_DELIMITERS = b",:[{\n"
+"""One of them precedes each value of JSON, and of protobuf's `Struct`."""
+_VALUE_BYTES = 16
+"""A decoded value takes about as much memory as so many bytes of text with their copies."""
 _GZIP = 16 + zlib.MAX_WBITS
 
 Receive = Callable[[], Awaitable[Mapping[str, Any]]]
@@ -22,7 +27,12 @@ class GoneError(Exception):
 
 
 class Budget:
-    def __init__(self) -> None:
+    """For the bodies of all calls in flight: a share of the node's `memory_bytes`."""
+
+    def __init__(self, memory_bytes: int = 2 << 30) -> None:
+        self.bytes_max = max(memory_bytes // 16, _BUDGET_BYTES_MIN)
+        self.body_bytes_max = max(2 * self.bytes_max, (1 + _VALUE_BYTES) * BODY_BYTES_MAX)
+        """Of one body with its values."""
         self.taken = 0
 
 
@@ -62,7 +72,22 @@ class Body:
             self._has_ended = not (await receive()).get("more_body")
 
     def inflated(self, data: bytes, encoding: str) -> bytes:
-        """Raises ApiError."""
+        """Also counts the values that decoding will create. They may overdraw the budget, which
+        then refuses other bodies. Raises ApiError."""
+        plain = self._inflate(data, encoding)
+        if len(plain) > SMALL_BYTES:
+            self.hold(len(plain), "the body")
+            more = _VALUE_BYTES * sum(map(plain.count, _DELIMITERS))
+            if self._size + more > self._budget.body_bytes_max:
+                raise too_large(
+                    "the body has too many values for the node's memory (memory_bytes_max): send"
+                    " less at a time"
+                )
+            self._budget.taken += more
+            self._size += more
+        return plain
+
+    def _inflate(self, data: bytes, encoding: str) -> bytes:
         if not data or encoding.lower() in ("", "identity"):
             return data
         if encoding.lower() != "gzip":
@@ -87,7 +112,7 @@ class Body:
         if size > self.most:
             raise _too_long(what, self.most)
         more = size - self._size
-        if size > SMALL_BYTES and self._budget.taken + more > BODIES_BYTES_MAX:
+        if size > SMALL_BYTES and self._budget.taken + more > self._budget.bytes_max:
             message = "too many large calls are in flight: try again later, or at another node"
             raise ApiError("resource_exhausted", message)
         self._budget.taken += more

@@ -17,7 +17,6 @@ from cluster.primitives.redis.geo.commands import (
     to_metres,
     to_position,
 )
-from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.numbers import to_float, to_int
 from cluster.primitives.redis.ordering import order_of
 from cluster.primitives.redis.replies import SYNTAX, CommandError, array, bulk, integer, shown
@@ -166,7 +165,8 @@ def _search(db: Database, words: Words) -> bytes:
     found = search.run()
     if search.target is None:
         return _reply(db, found, search.given)
-    db.spend(0, WRITE_COST * sum([SCORE_BYTES + len(each.member) for each in db.each(found)]))
+    nbytes = sum([SCORE_BYTES + len(each.member) for each in db.each(found)])
+    db.spend_on_copies(2 * len(found), nbytes)
     db.delete(search.target)
     target = Zset(db, search.target, ZSET, None)
     for each in found:

@@ -90,7 +90,7 @@ class Fields(Collection):
         """Saves this new collection, with fields that were read before, in place of its key."""
         self.count = len(values)
         self.nbytes = sum(map(len, values)) + sum(map(len, values.values()))
-        self.db.spend(0, WRITE_COST * self.nbytes)
+        self.db.spend_on_copies(self.count, self.nbytes)
         self.db.delete(self.key)
         for field, value in values.items():
             self.put(b"m" + digest_of(field), _row_of(field, value), is_new=True)

@@ -11,7 +11,6 @@ from cluster.primitives.redis.command import Command
 from cluster.primitives.redis.hashes.field_reads import checked_bulks
 from cluster.primitives.redis.hashes.field_rows import Fields
 from cluster.primitives.redis.keys.sort_patterns import KeyPattern
-from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.lists.rows import RIGHT, ListRows
 from cluster.primitives.redis.numbers import to_float, to_int
 from cluster.primitives.redis.ordering import order_of
@@ -155,7 +154,7 @@ def _number(element: bytes) -> float:
 
 
 def _store(db: Database, key: bytes, elements: list[bytes]) -> None:
-    db.spend(0, WRITE_COST * sum(map(len, elements)))
+    db.spend_on_copies(len(elements), sum(map(len, elements)))
     db.delete(key)
     if elements:
         target = ListRows(db, key, None)

@@ -19,6 +19,7 @@ from cluster.primitives.redis.running import UNKNOWN, run, run_row
 from cluster.primitives.redis.scripts.host import ScriptHost
 from cluster.primitives.redis.scripts.publications import check_channel, with_publications
 from cluster.primitives.redis.table import PUBLIC, look_up
+from cluster.state.overlay import Overlay
 from flo.wire.phrases import SCRIPT_TOO_LONG
 from flo.wire.routing import partition_of
 
@@ -139,6 +140,9 @@ class ScriptCalls(ScriptHost):
             )
         db.resp3 = resp3
         db.elements = db.nbytes = 0  # Time limits their sum; replicas too count each by itself.
+        txn = db.txn
+        if isinstance(txn, Overlay):
+            db.reserved = 2 * txn.nbytes  # Earlier changes, and the pages that will store them.
         reply = self._reply_to(db, may_write, words)
         self._watch.earn(db.elements, len(reply))
         return reply

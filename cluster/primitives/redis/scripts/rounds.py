@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from flo.wire.messages.redis import Watched
 
 WriteCommand: TypeAlias = "tuple[int, int, int, int, bytes, int, bytes, Watched, int]"
-"""namespace, flags, commands, watched keys, and the size limit of values at the client's node"""
+"""namespace, flags, commands, watched keys, and the limits of the client's node (`MEMORY_SHIFT`)"""
 EffectsCommand: TypeAlias = tuple[int, int, int, int, bytes, int, int, bytes, bytes, int]
 """namespace, flags, place, commands (or nothing), result, size limit of values. The *place* counts
 the earlier commands of the round that have effects."""
@@ -99,13 +99,13 @@ class ScriptRound:
 
     def run(self, asked: Command) -> Command:
         """Runs a request, and returns the command for the log."""
-        _, session, sequence, floor, namespace, flags, packed, watched, value_bytes_max = cast(
+        _, session, sequence, floor, namespace, flags, packed, watched, size_limits = cast(
             "WriteCommand", asked
         )
         context = self._context
         context.revision += 1
         db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
-        db.write_in(context, value_bytes_max)
+        db.write_in(context, size_limits)
         calls = ScriptCalls(
             self._watch, db.limits, self._partition, self._partition_count, self._place
         )
@@ -121,7 +121,8 @@ class ScriptRound:
         self.nbytes += len(effects) + len(result)
         self.is_over = context.redis_work >= ENTRY_WORK_MAX or calls.is_spoiled
         head = (EFFECTS, session, sequence, floor)
-        return (*head, namespace, flags & TAGGED, place, effects, result, value_bytes_max)
+        # Without the memory limit: effects must not fail where their script has passed.
+        return (*head, namespace, flags & TAGGED, place, effects, result, db.value_bytes_max)
 
     def _run(
         self, db: Database, calls: ScriptCalls, commands: tuple[Words, ...] | None, watched: Watched

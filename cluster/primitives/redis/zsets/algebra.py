@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import SCRIPTS
 from cluster.primitives.kv.retained_versions import ZSET
 from cluster.primitives.redis.command import NO_KEYS, Command, counted_keys
-from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.numbers import to_float, to_int
 from cluster.primitives.redis.replies import SYNTAX, CommandError, integer
 from cluster.primitives.redis.sets.algebra import (
@@ -82,7 +81,7 @@ def _combine(db: Database, words: Words) -> bytes:
 def _store(db: Database, words: Words) -> bytes:
     request = _Request(db, words, 2)
     scores = combine(words[0], request.sources, request.how)
-    db.spend(0, WRITE_COST * (SCORE_BYTES * len(scores) + sum(map(len, scores))))
+    db.spend_on_copies(2 * len(scores), SCORE_BYTES * len(scores) + sum(map(len, scores)))
     db.delete(words[1])
     target = Zset(db, words[1], ZSET, None)
     for member, score in scores.items():

@@ -36,6 +36,9 @@ END: Final = b"\xff" * SCORE_BYTES
 """Sort before and after all entries."""
 
 KEPT_BYTES: Final = SCORE_BYTES + 400
+_ENTRY_MEMORY: Final = 128
+_ENTRY_COPIES: Final = 4
+"""An entry is in the key of its row, which `rows` does not count. Removing it changes two rows."""
 _LAST_DIGEST: Final = b"\xff" * 16
 _DOUBLE: Final = Struct(">d")
 _pack_double: Final = _DOUBLE.pack
@@ -168,6 +171,7 @@ class Zset(Collection):
         alike: list[Entry] = []
         for place, rest in self.rows(b"s" + start[:KEPT_BYTES], b"s" + last, back=back):
             kept = place[1 : 1 + KEPT_BYTES]
+            self.db.reserved += _ENTRY_MEMORY + _ENTRY_COPIES * len(kept)
             if alike and not (rest and alike[0].startswith(kept)):
                 yield from _between(alike, start, end, back)
                 alike = []

@@ -9,7 +9,6 @@ from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv.history_rows import digest_of
 from cluster.primitives.kv.retained_versions import ZSET
 from cluster.primitives.redis.command import TWO_KEYS, Command
-from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.numbers import to_float, to_int
 from cluster.primitives.redis.replies import SYNTAX, CommandError, array, bulk, double, integer
 from cluster.primitives.redis.zsets.ranges import Range, by_rank, parse_range, reply_of
@@ -171,7 +170,7 @@ def _zrangestore(db: Database, words: Words) -> bytes:
 
 
 def _spend_on(db: Database, written: list[Entry]) -> None:
-    db.spend(0, WRITE_COST * sum(map(len, written)))
+    db.spend_on_copies(2 * len(written), sum(map(len, written)))
 
 
 def _fill(db: Database, key: bytes, entries: list[Entry], expires_at_ms: int) -> None:
