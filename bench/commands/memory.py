@@ -20,6 +20,7 @@ _COLUMNS = {
     "killed": "killed",
     "p99_ms": "bystander's p99, ms",
     "bystander_errors": "its errors",
+    "load_average": "load",
 }
 
 
@@ -54,7 +55,7 @@ def memory(
 
     Each group has three new nodes. A watchdog kills a node whose anonymous memory, with that of its
     engine, exceeds the cap. A row also has the latency and errors of a client with small requests.
-    Each group takes minutes.
+    The largest groups take minutes each.
     """
     own = (f"FLO_LIMITS_MEMORY_BYTES_MAX={cap_mib << 20}", f"FLO_REDIS_DATABASES={SPREAD}=default")
     tables = Tables(len(group or GROUPS))

@@ -38,6 +38,16 @@ def resp(port: int, database: int, commands: bytes, pause_s: float = 0.0) -> str
     return tail.partition(b"\r\n-")[2].partition(b"\r\n")[0].decode()
 
 
+def subscribe_and_publish(port: int, publish: bytes, pause_s: float) -> str:
+    """Its subscriber reads nothing, and stays for `pause_s`."""
+    with socket.create_connection((HOST, port), TIMEOUT_S) as subscriber:
+        subscriber.sendall(b"SUBSCRIBE channel\r\n")
+        subscriber.recv(_READ_BYTES)
+        error = resp(port, 0, publish)
+        time.sleep(pause_s)
+    return error
+
+
 def frame(body: Body) -> bytes:
     return encode_request(1, 1, OP_OF_REQUEST[type(body)], body)
 

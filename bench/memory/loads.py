@@ -1,19 +1,40 @@
 """Requests at the documented size limits. A group stores what its later loads read."""
 
 import json
+import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from bench.memory.clients import command, flo, frame, http, resp, websocket
+from bench.memory.clients import command, flo, frame, http, resp, subscribe_and_publish, websocket
 from cluster.config.http import IRONFLOW_PORT_DISTANCE
-from flo.wire.messages.core import KvGet, KvMget, KvPut
+from flo.wire.messages.core import Body, KvGet, KvMget, KvPut
+from flo.wire.messages.group import GroupRead
+from flo.wire.messages.queue import (
+    QueueDequeue,
+    QueueEnqueue,
+    QueueEnqueueBatch,
+    QueueItem,
+    QueuePeek,
+)
 from flo.wire.messages.redis import LARGE_COMMANDS_MAX, LARGE_VALUE_BYTES_MAX
+from flo.wire.messages.run import (
+    FunctionDefine,
+    RunGet,
+    RunSend,
+    RunStart,
+    RunTake,
+    ServedFunction,
+)
+from flo.wire.messages.stream import StreamAppend, StreamItem, StreamRead
+from flo.wire.status import Status
 
 DATABASE_COUNT = 4
 SPREAD = 5
 """The database that is the namespace `default`."""
 _MIB = 1 << 20
 _PAUSE_S = 8.0
+_RETRIES, _RETRY_S = 20, 1.0
+_SPACE = b"default"
 
 
 class Load(NamedTuple):
@@ -30,6 +51,23 @@ def _redis(name: str, commands: bytes, preparations: int = 0, pause_s: float = 0
     )
 
 
+def _native(name: str, body_of: Callable[[int], Body], times: int = 1) -> Load:
+    """Each client makes its request so many `times`, until one fails."""
+    return Load(name, lambda port, n: _in_order(port, [body_of(n)] * times))
+
+
+def _in_order(port: int, bodies: list[Body]) -> str:
+    """Repeats requests that meet overload, so that later loads find their data."""
+    retries = _RETRIES
+    for request in map(frame, bodies):
+        while (error := flo(port, request)) == Status.OVERLOADED.name and retries:
+            retries -= 1
+            time.sleep(_RETRY_S)
+        if error:
+            return error
+    return ""
+
+
 def _keys() -> Iterator[Load]:
     value, keys = b"v" * _MIB, [b"k%d" % number for number in range(8)]
     puts = [frame(KvPut(b"default", key, value)) for key in keys]
@@ -44,6 +82,53 @@ def _keys() -> Iterator[Load]:
     yield Load("HTTP mget, 8 MiB", lambda port, _: http(port, "POST", "/v1/mget", names))
 
 
+def _queues() -> Iterator[Load]:
+    value, items = b"v" * _MIB, (QueueItem(b"v" * 1024),) * 1000
+    yield _native("enqueue, 8 of 1 MiB", lambda n: QueueEnqueue(_SPACE, b"q%d" % n, value), 8)
+    yield _native("enqueue_batch, 1,000", lambda n: QueueEnqueueBatch(_SPACE, b"q%d" % n, items))
+    yield _native("peek, 100", lambda n: QueuePeek(_SPACE, b"q%d" % n, 100))
+    yield _native("dequeue, 100", lambda n: QueueDequeue(_SPACE, b"q%d" % n, 100))
+
+
+def _streams() -> Iterator[Load]:
+    one, many = (StreamItem(b"v" * _MIB),), (StreamItem(b"v" * 1024),) * 1000
+    names = [b"s%d" % number for number in range(4)]
+    yield _native("append, 1 MiB", lambda n: StreamAppend(_SPACE, names[n % 4], one))
+    yield _native("append, 1,000", lambda n: StreamAppend(_SPACE, names[n % 4], many))
+    yield _native("stream read, 1,000", lambda n: StreamRead(_SPACE, names[n % 4], limit=1000))
+    yield _native(
+        "group read, 1,000", lambda n: GroupRead(_SPACE, names[n % 4], b"g%d" % n, b"c", 1000)
+    )
+    yield _redis("XADD, 16 MiB", command(b"XADD", b"x", b"*", b"f", b"v" * LARGE_VALUE_BYTES_MAX))
+    yield _redis("XRANGE, 16 MiB each", command(b"XRANGE", b"x", b"-", b"+", b"COUNT", b"7"))
+
+
+def _runs() -> Iterator[Load]:
+    """Each client has a function and a run in the slot of its number."""
+    value = b'"%b"' % (b"v" * (_MIB - 2))
+
+    def run(n: int) -> bytes:
+        return n.to_bytes(2) + b"r" * 14
+
+    def start(port: int, n: int) -> str:
+        define = FunctionDefine(_SPACE, n, b"f%d" % n)
+        return _in_order(port, [define, RunStart(_SPACE, run(n), define.function, value)])
+
+    yield Load("run start, 1 MiB", start)
+    yield _native(
+        "run take, 1 MiB", lambda n: RunTake(_SPACE, n, (ServedFunction(b"f%d" % n),), b"w")
+    )
+    yield _native("run send, 14 of 1 MiB", lambda n: RunSend(_SPACE, run(n), b"m", value), 14)
+    yield _native("run get, 1 MiB", lambda n: RunGet(_SPACE, run(n), 0, whole=True))
+
+
+def _pubsub() -> Iterator[Load]:
+    publish = command(b"PUBLISH", b"channel", b"v" * LARGE_VALUE_BYTES_MAX)
+    channels = [b"%032d" % number for number in range(100_000)]
+    yield Load("PUBLISH, 16 MiB", lambda port, _: subscribe_and_publish(port, publish, _PAUSE_S))
+    yield _redis("SUBSCRIBE, 100,000", command(b"SUBSCRIBE", *channels))
+
+
 def _ironflow() -> Iterator[Load]:
     def post(rpc: str, document: object) -> Callable[[int, int], str]:
         body, path = json.dumps(document).encode(), f"/ironflow.v1.{rpc}"
@@ -54,6 +139,8 @@ def _ironflow() -> Iterator[Load]:
     append = {**entity, "eventName": "large", "data": data, "expectedVersion": -1}
     yield Load("an entity", post("EntityStreamService/AppendEvent", append), 64)
     yield Load("Ironflow batch, 8 MiB", post("IronflowService/TriggerBatch", events))
+    dense = {"events": [{"event": "dense", "data": {"rows": [{}] * 125_000}}] * 16}
+    yield Load("Ironflow batch, 2,000,000 values", post("IronflowService/TriggerBatch", dense))
     yield Load("Ironflow read, 32 MiB", post("EntityStreamService/ReadStream", entity))
 
 
@@ -91,11 +178,30 @@ def _elements() -> Iterator[Load]:
     yield _redis("SMEMBERS, 1,000,000", command(b"SMEMBERS", b"set"))
 
 
+def _copies() -> Iterator[Load]:
+    """Short requests that write nearly as much as a budget of 1 GiB allows."""
+
+    def add(port: int, n: int) -> str:
+        members = [b"%01900d" % number for number in range(n * 15_000, (n + 1) * 15_000)]
+        return resp(
+            port, n % DATABASE_COUNT, command(b"SADD", b"s%d" % (n // DATABASE_COUNT), *members)
+        )
+
+    yield Load("sets", add, 2 * DATABASE_COUNT)
+    yield _redis("SUNIONSTORE, 54 MiB", command(b"SUNIONSTORE", b"copy", b"s0", b"s1"))
+    yield _redis("ZUNIONSTORE, 54 MiB", command(b"ZUNIONSTORE", b"copy", b"2", b"s0", b"s1"))
+
+
 GROUPS = {
     "keys": _keys,
+    "queues": _queues,
+    "streams": _streams,
+    "runs": _runs,
+    "pubsub": _pubsub,
     "ironflow": _ironflow,
     "strings": _strings,
     "lists": _lists,
     "transactions": _transactions,
     "elements": _elements,
+    "copies": _copies,
 }

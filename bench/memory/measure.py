@@ -1,5 +1,6 @@
 """Runs a load beside a bystander, while a watchdog holds each node to a cap on its memory."""
 
+import os
 import socket
 import time
 from collections import Counter
@@ -8,7 +9,7 @@ from contextlib import suppress
 from http.client import HTTPException
 from itertools import cycle
 from pathlib import Path
-from threading import Event
+from threading import Barrier, Event
 
 from websockets.exceptions import WebSocketException
 
@@ -34,11 +35,17 @@ def prepare(cluster: LocalCluster, load: Load) -> None:
 
 def measure(cluster: LocalCluster, load: Load, clients: int, cap_mib: int) -> dict[str, object]:
     done, began = Event(), time.monotonic()
+    start = Barrier(clients)
+
+    def client(number: int) -> str:
+        start.wait()
+        return _call(cluster, load, number)
+
     with ThreadPoolExecutor(clients + 2) as pool:
         watchdog = pool.submit(_watch, cluster, cap_mib, done)
         bystander = pool.submit(_stand_by, cluster, done)
         try:
-            errors = Counter(pool.map(lambda number: _call(cluster, load, number), range(clients)))
+            errors = Counter(pool.map(client, range(clients)))
             seconds = time.monotonic() - began
             time.sleep(_AFTERWARDS_S)
         finally:
@@ -52,6 +59,7 @@ def measure(cluster: LocalCluster, load: Load, clients: int, cap_mib: int) -> di
         "p99_ms": round(1000 * sorted(times)[len(times) * 99 // 100]) if times else None,
         "bystander_calls": len(times),
         "bystander_errors": failures,
+        "load_average": round(os.getloadavg()[0], 1),
         "refusals": dict(errors),
     }
 
