@@ -177,6 +177,9 @@ CHUNKED_STRINGS: Final = 20
 QUOTAS: Final = 20
 """From this level on queues count their bytes, and queues and namespaces can have limits."""
 
+DEFERRED_WORK: Final = 20
+"""From this level on an entry can defer timers and cleanup that need a damaged row."""
+
 REWORDED_TEXTS: Final = 20
 """From this level on the messages in `primitives/stored_texts.py` have their present wording."""
 

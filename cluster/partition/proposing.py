@@ -11,7 +11,7 @@ from cluster.partition.screening import DamagedRowFilter
 from cluster.partition.staging import StagedBatch
 from cluster.partition.waiting_commands import tell_refused
 from cluster.raft.types import LogFullError, NotLeaderError
-from cluster.state.commands import encode_entry
+from cluster.state.commands import DEFER_CLEANUP, DEFER_TIMERS, encode_entry
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.status import Reason
 
@@ -27,6 +27,11 @@ logger = logging.getLogger("flo.partition")
 
 WHOLE_BYTES_MAX = LARGE_BYTES
 """A longer payload is staged."""
+
+_DEFERRALS = (
+    (DEFER_CLEANUP, "cleanup needs a damaged row, so expired and deleted data keeps its space"),
+    (DEFER_TIMERS, "a timer needs a damaged row, so delays, leases and sleeps do not end"),
+)
 
 
 class Proposer:
@@ -47,6 +52,7 @@ class Proposer:
         self._stamps = stamps
         self._applying = applying
         self._replica = replica
+        self._logged_deferrals = 0
 
     @property
     def is_needed(self) -> bool:
@@ -98,9 +104,11 @@ class Proposer:
         try:
             if self._applying.disk_full:
                 raise LogFullError
-            if self._replica.is_degraded and not self._screen(batch, stamp_ms):
+            deferred = self._screen(batch, stamp_ms) if self._replica.is_degraded else 0
+            if deferred is None:
+                commands.refused(batch)
                 return False
-            payload = encode_entry(stamp_ms, batch.commands)
+            payload = encode_entry(stamp_ms, batch.commands, deferred)
             if len(payload) > WHOLE_BYTES_MAX and self._replica.level >= LARGE_REDIS:
                 commands.staging = StagedBatch(self._group, batch, payload, stamp_ms)
                 return False
@@ -124,13 +132,27 @@ class Proposer:
             reads.wait_for_entry(position.index)
         return True
 
-    def _screen(self, batch: Batch, stamp_ms: int) -> bool:
-        if DamagedRowFilter(self._replica, self._group.config.group_id, stamp_ms).screen(batch):
-            return True
-        self._commands.refused(batch)
-        for waiter in self._reads.take_needing_entry():
-            waiter.on_result(DAMAGED_ROW)
-        return False
+    def _screen(self, batch: Batch, stamp_ms: int) -> int | None:
+        """The `DEFER_` flags of the entry; None if there is none to propose."""
+        screening = DamagedRowFilter(self._replica, self._group.config.group_id, stamp_ms)
+        if not screening.screen(batch):
+            for waiter in self._reads.take_needing_entry():
+                waiter.on_result(DAMAGED_ROW)
+            return None
+        deferred = screening.deferred
+        self._log_deferrals(deferred)
+        if not deferred or batch.commands or self._reads.need_entry:
+            return deferred
+        # Deferred work stays due, and would ask for one empty entry after another.
+        runs_timers = not deferred & DEFER_TIMERS and self._replica.timers_due_ms <= stamp_ms
+        return deferred if runs_timers else None
+
+    def _log_deferrals(self, deferred: int) -> None:
+        for flag, effect in _DEFERRALS:
+            if deferred & flag and not self._logged_deferrals & flag:
+                self._logged_deferrals |= flag
+                number = self._group.config.group_id
+                logger.error("partition %d: %s: run `flo doctor` for repair steps", number, effect)
 
     def _stage(self, staging: StagedBatch) -> bool:
         """True once all of it is in the log. Other commands wait meanwhile, as a round must not be

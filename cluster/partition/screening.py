@@ -1,7 +1,8 @@
 """Keeps commands that need a damaged row out of the log of a degraded replica.
 
 No replica may skip a committed command: an intact copy would apply it. So the leader first applies
-each batch to a discarded overlay, which needs all of the log applied.
+each batch to a discarded overlay, which needs all of the log applied. If timers or cleanup need a
+damaged row, the entry itself says that it defers them, so that every replay does the same.
 """
 
 from __future__ import annotations
@@ -9,12 +10,13 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import TYPE_CHECKING, Final, cast
 
+from cluster.levels import DEFERRED_WORK
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.reads import DAMAGED_ROW
 from cluster.partition.replica import UNSTORABLE_BYTES_MAX
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.table import new_machine
-from cluster.state.commands import encode_entry
+from cluster.state.commands import DEFER_CLEANUP, DEFER_TIMERS, encode_entry
 from cluster.state.overlay import Overlay
 from cluster.state.sessions import lacks_content
 from flo.wire.status import Reason
@@ -37,10 +39,27 @@ class DamagedRowFilter:
         self._replica = replica
         self._partition = partition
         self._stamp_ms = stamp_ms
+        self.deferred = 0
+        """After `screen`, the `DEFER_` flags that the entry needs."""
 
     def screen(self, batch: Batch) -> bool:
-        """Answers and removes the commands that cannot be applied. False if no entry can, because
-        a timer, an expiry or a cleanup needs a damaged row."""
+        """Answers and removes the commands that cannot be applied. False if no entry can."""
+        if self._replica.level < DEFERRED_WORK:
+            return self._remove_failing(batch)
+        if not self._fails(batch.commands):
+            return True
+        self.deferred = DEFER_CLEANUP
+        if self._fails([]):
+            self.deferred |= DEFER_TIMERS
+        if not self._remove_failing(batch):
+            return False
+        # How far the cleanup gets depends on the commands that are left.
+        self.deferred &= ~DEFER_CLEANUP
+        if self._fails(batch.commands):
+            self.deferred |= DEFER_CLEANUP
+        return True
+
+    def _remove_failing(self, batch: Batch) -> bool:
         commands, searches = batch.commands, 0
         while self._fails(commands):
             count = bisect_left(range(len(commands)), True, key=lambda n: self._fails(commands[:n]))
@@ -73,7 +92,7 @@ class DamagedRowFilter:
         if replica.is_unstorable and replica.unstored_bytes > UNSTORABLE_BYTES_MAX // 2:
             return True
         machine = new_machine(partition=self._partition, partition_count=replica.partition_count)
-        payload = encode_entry(self._stamp_ms, commands)
+        payload = encode_entry(self._stamp_ms, commands, self.deferred)
         try:
             with replica.view() as (txn, _):
                 changes = Overlay(txn)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.scripts.rounds import EFFECTS
-from cluster.state.commands import entry_head
+from cluster.state.commands import deferred_by, entry_head
 from cluster.state.parts import numbered
 from cluster.storage.records import JOIN_KIND, PART_KIND
 
@@ -58,4 +58,5 @@ class StagedBatch:
             self._count += 1
         if not self.is_round:
             self.stamp_ms = now_ms
-        return self._group.propose(numbered(self._count, entry_head(self.stamp_ms)), JOIN_KIND)
+        head = entry_head(self.stamp_ms, deferred_by(self._payload))
+        return self._group.propose(numbered(self._count, head), JOIN_KIND)

@@ -179,9 +179,29 @@ class Context(BaseContext):
         self.events = self.notifier.begin_entry(stamp_ms) if self.notifier.flags else None
 
     def end_entry(
-        self, commands: Sequence[DecodedCommand], rows_of: Callable[[DecodedCommand], int]
+        self,
+        commands: Sequence[DecodedCommand],
+        rows_of: Callable[[DecodedCommand], int],
+        *,
+        cleans_up: bool = True,
     ) -> None:
         super().end_entry(commands, rows_of)
+        if cleans_up:
+            self._clean_up(commands, rows_of)
+        else:
+            self.graves.defer()
+        self.recent.last = self.revision
+        if self.listening and self.recent.have_moved():
+            self.touch(MOVED, 1)
+        if self.events is not None:
+            self.notifier.end_entry(self.txn, self.events)
+            self.events = None
+        if self.notifier.is_stale:
+            self.notifier.load(self.txn)
+
+    def _clean_up(
+        self, commands: Sequence[DecodedCommand], rows_of: Callable[[DecodedCommand], int]
+    ) -> None:
         written = len(commands) + min(self.redis_work, _CLEANUP_WORK_MAX)
         self.expiry.purge(self, written)
         if self.is_sweeping:
@@ -195,14 +215,6 @@ class Context(BaseContext):
             rests = self.rests if self.redis_work else NO_RESTS
             self.garbage.collect(self.txn, written + sum(map(rows_of, commands)), rests)
         self.outcomes.purge(self.txn, self.stamp_ms, len(commands))
-        self.recent.last = self.revision
-        if self.listening and self.recent.have_moved():
-            self.touch(MOVED, 1)
-        if self.events is not None:
-            self.notifier.end_entry(self.txn, self.events)
-            self.events = None
-        if self.notifier.is_stale:
-            self.notifier.load(self.txn)
 
     def flush(self, txn: WriteTransaction) -> None:
         self.graves.flush(txn)

@@ -18,6 +18,11 @@ if TYPE_CHECKING:
 
 ENTRY_VERSION: Final = 1
 
+DEFER_CLEANUP: Final = 0x10
+DEFER_TIMERS: Final = 0x20
+"""Flags in the entry version: the entry leaves this work to later ones."""
+_DEFER_ALL: Final = DEFER_CLEANUP | DEFER_TIMERS
+
 OPEN_SESSION: Final = 0xF001
 
 Item: TypeAlias = "int | bytes | Sequence[Item] | None"
@@ -58,14 +63,19 @@ REPLIES: Final = b"replies"
 _Entry: TypeAlias = tuple[int, int, tuple[DecodedCommand, ...]]
 
 
-def encode_entry(stamp_ms: int, commands: Sequence[Command]) -> bytes:
+def encode_entry(stamp_ms: int, commands: Sequence[Command], deferred: int = 0) -> bytes:
     """The payload of a log entry. `stamp_ms` is the leader's time, unix milliseconds."""
-    return pack((ENTRY_VERSION, stamp_ms, commands))
+    return pack((ENTRY_VERSION | deferred, stamp_ms, commands))
 
 
-def entry_head(stamp_ms: int) -> bytes:
+def entry_head(stamp_ms: int, deferred: int = 0) -> bytes:
     """What precedes the array of commands in a payload."""
-    return encode_entry(stamp_ms, ())[:-1]
+    return encode_entry(stamp_ms, (), deferred)[:-1]
+
+
+def deferred_by(payload: bytes) -> int:
+    """The `DEFER_` flags of a payload that `decode_entry` accepts."""
+    return payload[1] & _DEFER_ALL
 
 
 def decode_entry(
@@ -77,7 +87,7 @@ def decode_entry(
     """
     try:
         version, stamp_ms, commands = cast(_Entry, unpack(payload))
-        if version != ENTRY_VERSION:
+        if version & ~_DEFER_ALL != ENTRY_VERSION:
             raise UnknownCommand(
                 f"unsupported log entry version {version!r}; this node supports version "
                 f"{ENTRY_VERSION}"

@@ -104,10 +104,14 @@ class BaseContext:
         self.sessions.begin(txn, index, stamp_ms)
 
     def end_entry(
-        self, commands: Sequence[DecodedCommand], rows_of: Callable[[DecodedCommand], int]
+        self,
+        commands: Sequence[DecodedCommand],
+        rows_of: Callable[[DecodedCommand], int],
+        *,
+        cleans_up: bool = True,
     ) -> None:
         """Called after an entry's commands; `rows_of` returns about how many rows a command
-        touched."""
+        touched. Idle sessions are removed even without `cleans_up`."""
         self.sessions.end()
 
     def flush(self, txn: WriteTransaction) -> None:

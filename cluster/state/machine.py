@@ -11,7 +11,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from cluster.levels import FIRST, LARGE_REDIS, NEWEST, decode_level, founds, too_new
 from cluster.state.checksum import seal, unseal
-from cluster.state.commands import EMPTY, FROZEN, decode_entry
+from cluster.state.commands import (
+    DEFER_CLEANUP,
+    DEFER_TIMERS,
+    EMPTY,
+    FROZEN,
+    decode_entry,
+    deferred_by,
+)
 from cluster.state.errors import UnknownCommand
 from cluster.state.store import Table
 
@@ -221,7 +228,8 @@ class StateMachine:
         # Leaders' clocks differ, so all replicas keep the time from going back in the same way.
         context.begin_entry(txn, index, max(context.stamp_ms, stamp_ms))
         results: list[Result] = []
-        are_timers_due, rests = True, context.rests
+        deferred = deferred_by(payload)
+        are_timers_due, rests = not deferred & DEFER_TIMERS, context.rests
         for command in commands:
             code, session_id, sequence = command[0], command[1], command[2]
             if are_timers_due and code != self._before_timers:
@@ -238,5 +246,5 @@ class StateMachine:
             results.append(result)
         if are_timers_due:
             context.timers.run(context, self._timers)
-        context.end_entry(commands, self._rows_of)
+        context.end_entry(commands, self._rows_of, cleans_up=not deferred & DEFER_CLEANUP)
         return results

@@ -21,13 +21,13 @@ def flip(folder, text=COLD):
     assert files
 
 
-async def damage(cluster, *nodes, folders=("state",)):
+async def damage(cluster, *nodes, folders=("state",), text=COLD):
     """After a restart, which stores everything, and would find the damage of a small state."""
     await cluster.kill(*nodes)
     await cluster.start(*nodes)
     for node in nodes:
         for name in folders:
-            flip(cluster.settings[node]["data_dir"] / name)
+            flip(cluster.settings[node]["data_dir"] / name, text)
     await cluster.led()
 
 

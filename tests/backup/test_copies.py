@@ -12,7 +12,7 @@ from cluster.state.errors import CorruptState
 from cluster.state.store import Table
 from cluster.storage.copy_check import SMALL_ROWS, CopyChecker
 from cluster.storage.lmdb_store import LmdbStore
-from flo import FloError
+from flo import DequeueOptions, EnqueueOptions, FloError, PutOptions
 from flo._backup.sets import finished_sets
 from flo._util.display import now_ms
 from tests.backup.client_kit import checked, cluster_of, flo, following, has
@@ -121,6 +121,48 @@ async def test_without_an_intact_copy_the_other_rows_are_served(
         ran = await cluster.flo("--timeout", "1s", "backup", "create", tmp_path / "backups")
         assert ran.exit_code
         assert "damaged" in ran.stderr
+
+
+@pytest.mark.parametrize("work", ["cleanup", pytest.param("a timer", marks=pytest.mark.nightly)])
+async def test_due_work_that_needs_a_damaged_row_blocks_no_other_rows(
+    tmp_path, caplog, monkeypatch, work
+):
+    hour_ms = 3_600_000
+    async with cluster_of(tmp_path, partition_count=1) as node:
+        await node.put(dict.fromkeys(VALUES, b"fine"))
+        async with node.client() as client:
+            if work == "cleanup":
+                await client.kv.put("contract", COLD, PutOptions(ttl_ms=hour_ms))
+            else:
+                await client.queue.enqueue("later", b"x", EnqueueOptions(delay_ms=hour_ms))
+            await client.kv.put("short", b"x", PutOptions(ttl_ms=2 * hour_ms))
+        await node.compact()
+        _pause_compaction(monkeypatch)
+        with node.groups(1)[0].replica.view() as (txn, _):
+            text = next((row for _, row in txn.scan(Table.QUEUE_STATE, b"")), COLD)
+        await damage(node, 1, folders=["state", "snapshots"], text=text)
+
+        def is_suspended():
+            node.groups(1)[0].stamps.follow(now_ms() + 3 * hour_ms)
+            return f"{work} needs a damaged row" in caplog.text
+
+        await until(is_suspended)
+        for count in (1, 2):
+            async with node.client(**PATIENT) as client:
+                assert await client.kv.get("short") is None
+                assert (await client.kv.incr("visits")).value == count
+                partition = node.groups(1)[0]
+                last = partition.group.last_index
+                assert partition.look_at_time()
+                partition._proposing.run()
+                assert partition.group.last_index == last, "no empty entries for deferred work"
+                if work == "cleanup":
+                    await _refused(client.kv.put("contract", "new"))
+                    await client.queue.enqueue("jobs", b"x", EnqueueOptions(delay_ms=50))
+                    taken = await client.queue.dequeue("jobs", 1, DequeueOptions(block_ms=20_000))
+                    assert len(taken.messages) == 1
+            await node.kill()
+            await node.start()
 
 
 @pytest.mark.nightly

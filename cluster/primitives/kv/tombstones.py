@@ -150,6 +150,10 @@ class Tombstones:
             txn.put(_GRAVES, key, seal(key, emptied))
             self.nbytes -= grave.nbytes
 
+    def defer(self) -> None:
+        """Ends a log entry without `collect`. Its budget is not stored, so it must lapse."""
+        self._added = 0
+
     def collect(self, txn: WriteTransaction, stamp_ms: int) -> None:
         """Deletes the oldest graves, if they are too many or too old; called at the end of each log
         entry."""

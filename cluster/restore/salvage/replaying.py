@@ -15,6 +15,7 @@ from cluster.state.commands import (
     DecodedCommand,
     Result,
     decode_entry,
+    deferred_by,
     encode_entry,
 )
 from cluster.state.errors import CorruptState
@@ -104,7 +105,7 @@ class Replayer:
             elif (session, sequence) not in self._ran:
                 self._ran.add((session, sequence))
                 kept.append((code, 0, 0, 0, *arguments))
-        return encode_entry(stamp_ms, kept)
+        return encode_entry(stamp_ms, kept, deferred_by(payload))
 
     def _command(
         self, run: Callable[..., Result], context: Context, command: DecodedCommand

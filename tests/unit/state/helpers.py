@@ -83,8 +83,8 @@ def within(triple: Triple, command: Command) -> Command:
     return (command[0], *triple, *command[4:])
 
 
-def commands_entry(index: int, stamp_ms: int, *batch: Command) -> Entry:
-    return Entry(index, 1, bytes([COMMANDS_KIND]) + encode_entry(stamp_ms, batch))
+def commands_entry(index: int, stamp_ms: int, *batch: Command, deferred: int = 0) -> Entry:
+    return Entry(index, 1, bytes([COMMANDS_KIND]) + encode_entry(stamp_ms, batch, deferred))
 
 
 def noop_entry(index: int) -> Entry:
@@ -105,9 +105,11 @@ class Bench:
         self.results: list[list[Result]] = []
         """Of each entry of the log."""
 
-    def run(self, *batch: Command, at_ms: int = 0) -> list[Result]:
+    def run(self, *batch: Command, at_ms: int = 0, deferred: int = 0) -> list[Result]:
         """Applies one entry, stamped `at_ms` after the start; its results."""
-        entry = commands_entry(self.replica.applied_index + 1, START_MS + at_ms, *batch)
+        entry = commands_entry(
+            self.replica.applied_index + 1, START_MS + at_ms, *batch, deferred=deferred
+        )
         self.log.append(entry)
         self.results += self.replica.apply([entry], entry.index)
         return self.results[-1]

@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from cluster.primitives.kv.expiry import KEYS_PER_COMMAND, KEYS_PER_ENTRY
+from cluster.primitives.kv.tombstones import DEAD_MS, ROWS_PER_ENTRY
 from cluster.state.checksum import seal
+from cluster.state.commands import DEFER_CLEANUP
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
 from tests.unit.state.helpers import START_MS, Bench, delete, expire, incr, put
@@ -26,6 +28,23 @@ def times(bench: Bench) -> list[int]:
     with bench.read() as txn:
         scan = txn.scan(Table.EXPIRY, b"")
         return [int.from_bytes(key[:8], "big") - START_MS for key, _ in scan]
+
+
+def test_deferred_cleanup_resumes_alike_with_and_without_a_restart() -> None:
+    keys, dumps = [b"%d" % number for number in range(ROWS_PER_ENTRY)], []
+    for restarts in (False, True):
+        bench = Bench()
+        bench.rise()
+        bench.run(put(b"short", b"1", ttl_ms=1), *[put(key, b"1") for key in keys])
+        bench.run(*map(delete, keys), at_ms=1, deferred=DEFER_CLEANUP)
+        assert (bench.get(b"short"), times(bench)) == (None, [1])
+        if restarts:
+            bench.restart()
+        bench.run(at_ms=1 + DEAD_MS)
+        assert times(bench) == []
+        bench.replica.store()
+        dumps.append(bench.store.dump())
+    assert dumps[0] == dumps[1]
 
 
 def test_log_entry_deletes_expired_keys(bench: Bench) -> None:
