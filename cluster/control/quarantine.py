@@ -9,6 +9,7 @@ and returns last, so earlier releases refuse the directory in between.
 import errno
 import os
 import secrets
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from typing import Final, cast
@@ -71,6 +72,15 @@ def set_aside(directory: Path, fsync: Fsync = sync_file) -> Path:
 
 def is_interrupted(directory: Path) -> bool:
     return os.path.lexists(directory / _PLAN_FILE)
+
+
+def damaged_folders(directory: Path) -> list[Path]:
+    """With those that have stayed on the volume of the log, the states or the snapshots."""
+    found: list[Path] = []
+    for parent in ("", *_FOLDERS):
+        with suppress(OSError):
+            found += (directory / parent).glob(f"{_PREFIX}[0-9]*")
+    return sorted(found)
 
 
 def _free_name(directory: Path) -> str:

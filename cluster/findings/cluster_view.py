@@ -297,6 +297,9 @@ class NodeHealth(NamedTuple):
     differing: tuple[int, ...] = ()
     """Its partitions in which a comparison has left a difference."""
     set_aside_bytes: int = 0
+    damaged_folders: str = ""
+    """The paths of its `damaged-N` folders."""
+    damaged_folder_bytes: int = 0
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""

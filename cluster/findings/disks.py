@@ -125,3 +125,17 @@ def no_boot_id(known: ClusterView) -> list[Problem]:
         for each in known.nodes
         if each.vitals.lacked_boot_id
     ]
+
+
+def damaged_files(known: ClusterView) -> list[Problem]:
+    return [
+        Problem(
+            f"node {each.node} keeps {size(each.vitals.damaged_folder_bytes)} of files that it "
+            f"moved aside after losing log entries: {each.vitals.damaged_folders}",
+            "check its disk, and delete them once the cluster is healthy; until then "
+            "`flo restore` may need them",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.damaged_folders
+    ]

@@ -4,7 +4,15 @@ from collections.abc import Iterable
 
 from cluster.findings.cluster_view import ClusterView, Partition
 from cluster.findings.nodes import CLOCKS_DIFFER_MS
-from cluster.findings.rows import CAUSE_HIDDEN, RESTORE, Problem, dropping, listed, span
+from cluster.findings.rows import (
+    CAUSE_HIDDEN,
+    RESTORE,
+    Problem,
+    by_partition,
+    dropping,
+    listed,
+    span,
+)
 from cluster.util.failure import DAMAGED, entry_in
 
 AWAITS_COPY = "its state is damaged; it gets a copy from the other replicas"
@@ -20,7 +28,12 @@ def awaits_copy(reason: str | None) -> bool:
     return reason is not None and reason.startswith(AWAITS_COPY)
 
 
-def no_leader(partition: Partition) -> Iterable[Problem]:
+def no_leader(known: ClusterView) -> list[Problem]:
+    moved_aside = {each.node for each in known.nodes if each.vitals.damaged_folders}
+    return by_partition(known, lambda each: _no_leader(each, moved_aside))
+
+
+def _no_leader(partition: Partition, moved_aside: set[int]) -> Iterable[Problem]:
     if partition.has_leader:
         return
     able = len(partition.replicas) + len(partition.untold)
@@ -31,7 +44,7 @@ def no_leader(partition: Partition) -> Iterable[Problem]:
         )
         return
     if able + len(partition.away) < partition.majority:
-        yield _lost_majority(partition)
+        yield _lost_majority(partition, sorted(moved_aside.intersection(partition.lost)))
         return
     if able < partition.majority:
         they, are = ("it", "is") if len(partition.away) == 1 else ("they", "are")
@@ -69,9 +82,15 @@ def _lost(partition: Partition) -> str:
     return f" {listed('node', nodes)} {has_lost} data," if nodes else ""
 
 
-def _lost_majority(partition: Partition) -> Problem:
+def _lost_majority(partition: Partition, moved_aside: list[int]) -> Problem:
     """New replicas get no vote without a leader, so waiting does not help."""
-    if partition.furthest:
+    if moved_aside:
+        left = (
+            ", or all data directories together with the `damaged-N` folders of "
+            f"{listed('node', moved_aside)}, which may have the latest writes. The cluster cannot "
+            "repair itself"
+        )
+    elif partition.furthest:
         left = f", or the data directory of node {partition.furthest}, the best remaining replica"
     elif partition.away:
         left = f", or the data directory of {listed('node', partition.away, last='or')}"

@@ -17,7 +17,15 @@ from cluster.findings.access import (
 from cluster.findings.backups import UNFREEZE, frozen, late
 from cluster.findings.cluster_view import ClusterView, Partition
 from cluster.findings.comparison import VERIFY, differing, set_aside
-from cluster.findings.disks import filling, full, low, no_boot_id, no_room_to_compact, slow_syncs
+from cluster.findings.disks import (
+    damaged_files,
+    filling,
+    full,
+    low,
+    no_boot_id,
+    no_room_to_compact,
+    slow_syncs,
+)
 from cluster.findings.functions import (
     DEPLOY_OR_CANCEL,
     RENAME,
@@ -102,7 +110,7 @@ TABLE: tuple[FindingRule, ...] = (
         "no_leader",
         "critical",
         "a partition has no leader",
-        _each(no_leader),
+        no_leader,
         "start the missing nodes; if they are lost permanently, create a new cluster with `flo "
         "restore`, from a backup or from the remaining data directories",
         pages=True,
@@ -460,6 +468,14 @@ TABLE: tuple[FindingRule, ...] = (
         "a node keeps a state file that was replaced because it differed from the other replicas",
         set_aside,
         "check the node's disk and memory, then delete `state/set-aside-*.mdb` in its directory",
+        is_lasting=True,
+    ),
+    FindingRule(
+        "damaged_files_kept",
+        "advisory",
+        "a node keeps the files that it moved aside after losing log entries",
+        damaged_files,
+        "check the node's disk, and delete its `damaged-N` folders once the cluster is healthy",
         is_lasting=True,
     ),
     FindingRule(

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cluster.backup.quarantine import set_aside_bytes
+from cluster.control.quarantine import damaged_folders
 from cluster.findings.disks import SLOW_SYNC_S
 from cluster.gate.counts import BOUNDS_S
 from cluster.storage.files import free_bytes
@@ -24,6 +25,7 @@ EVERY_S = 60.0
 _LOOKS_MIN, _LOOKS_MAX = 15, 60
 """Of the free space, for a trend."""
 _PEAK_OF = 3
+_NAMED_MAX = 8
 _SLOW_LOOKS = 3
 """Intervals in a row with slow syncs that make a finding: a backup or a busy moment does not."""
 _FIRST_SLOW_BUCKET = BOUNDS_S.index(SLOW_SYNC_S) + 1
@@ -62,6 +64,7 @@ class DiskWatch:
         """Both at the last look."""
         self._was_stuck = False
         self._slow_looks = 0
+        self._damaged_bytes: dict[Path, int] = {}
         stores = [each.replica.backing for each in sources.parts.partitions.values()]
         self._lacked_boot_id = any(
             isinstance(each, LmdbStore) and each.lacked_boot_id for each in stores
@@ -83,12 +86,13 @@ class DiskWatch:
             return vitals
         self._next_look = now + EVERY_S
         vitals = vitals._replace(set_aside_bytes=set_aside_bytes(self._folder))
+        vitals = self._with_damaged_folders(vitals)
         free = free_bytes(self._folder)
         if free is not None:
             self._free.append((now, free))
         partitions = self._sources.parts.partitions.values()
         return vitals._replace(
-            data_dir=str(self._folder).encode(errors="backslashreplace").decode(),
+            data_dir=_text_of(self._folder),
             device=self._device,
             free_bytes=free or 0,
             state_bytes=sum(space_of(each).state_bytes for each in partitions),
@@ -97,6 +101,16 @@ class DiskWatch:
             full_in_s=full_in_s(list(self._free)),
             slow_syncs_percent=self._slow_percent(),
             lacked_boot_id=self._lacked_boot_id,
+        )
+
+    def _with_damaged_folders(self, vitals: "NodeHealth") -> "NodeHealth":
+        """Each is measured once, as nothing writes to it."""
+        folders, known = damaged_folders(self._folder), self._damaged_bytes
+        self._damaged_bytes = {each: known.get(each) or _used_bytes(each) for each in folders}
+        names = ", ".join(map(_text_of, folders[:_NAMED_MAX]))
+        return vitals._replace(
+            damaged_folders=names + " and others" * (len(folders) > _NAMED_MAX),
+            damaged_folder_bytes=sum(self._damaged_bytes.values()),
         )
 
     def snapshot_bytes(self) -> int:
@@ -112,6 +126,19 @@ class DiskWatch:
         self._syncs, self._slow_syncs, self._was_stuck = syncs, slow_syncs, False
         self._slow_looks = self._slow_looks + 1 if 100 * slow > count else 0
         return ceil(100 * slow / count) if self._slow_looks >= _SLOW_LOOKS else 0
+
+
+def _text_of(path: Path) -> str:
+    return str(path).encode(errors="backslashreplace").decode()
+
+
+def _used_bytes(folder: Path) -> int:
+    total = 0
+    for parent, _, names in os.walk(folder):
+        for name in names:
+            with suppress(OSError):
+                total += 512 * Path(parent, name).lstat().st_blocks
+    return total
 
 
 def _device_of(folder: Path) -> str:

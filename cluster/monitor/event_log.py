@@ -249,6 +249,10 @@ class EventLogger:
         if not self._learning:
             self._copy_said_at = now
         self._learning = copied
+        # Without a leader nothing is copied, and these lines would hide the finding's advice.
+        said = [each.finding for each in self._said.values()]
+        stalled = {n for each in said if each.code == "no_leader" for n in each.partitions}
+        learning = [each for each in learning if each.partition not in stalled]
         if not learning or now < self._copy_said_at + _COPY_EVERY_S:
             return
         self._copy_said_at = now

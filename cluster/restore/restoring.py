@@ -12,6 +12,7 @@ from cluster.config.machine import member_directories
 from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.directory_files import is_founded
 from cluster.control.placement import PlacementError, effective_replication
+from cluster.control.quarantine import damaged_folders
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.system import system_namespace
 from cluster.restore.directories import write_directories
@@ -215,7 +216,14 @@ class _Nodes:
         self._warn, self._partitions = warn, request.partitions
         members = [each for path in request.sources for each in member_directories(path).values()]
         given = [*request.sources, *filter(is_founded, members)]
-        paths = list({each.resolve(): each for each in given}.values())
+        resolved = {each.resolve(): each for each in given}
+        paths = list(resolved.values())
+        for folder in [each for path in paths for each in damaged_folders(path)]:
+            if is_founded(folder) and folder.resolve() not in resolved:
+                warn(
+                    f"{folder} is not used: unless its node was repaired since, it may have the "
+                    "latest writes, so pass it too"
+                )
         self._copies = NodeCopies(
             paths,
             stack,

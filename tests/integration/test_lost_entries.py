@@ -164,6 +164,31 @@ async def test_three_damaged_nodes_serve_nothing_and_can_be_restored(tmp_path):
         await check_written(nodes, 6)
 
 
+@pytest.mark.nightly
+async def test_the_advice_for_a_damaged_majority_restores_the_latest_writes(tmp_path, caplog):
+    advice = "the `damaged-N` folders of nodes 1 and 2"
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 6)
+        await all_level(nodes)
+        await nodes.stop(3)
+        await write(nodes, 6, tag="late")
+        await nodes.stop(1, 2)
+        for node in (1, 2):
+            _cut_log(nodes.data_dir(node), 200_000)
+        await nodes.start(1, 2, 3)
+        await until(lambda: advice in caplog.text, "the log has the advice")
+        doctor = await asyncio.to_thread(flo, "doctor", "--host", nodes.endpoints)
+        assert advice in doctor.stdout
+    sources = list(tmp_path.glob("node-*"))
+    ran = await asyncio.to_thread(flo, "restore", *sources, "--data-dir", tmp_path / "partial")
+    assert ran.stderr.count("damaged-1 is not used") == 2
+    sources += tmp_path.glob("node-*/damaged-1")
+    ran = await asyncio.to_thread(flo, "restore", *sources, "--data-dir", tmp_path / "new/node-1")
+    assert "damaged-1 is not used" not in ran.stderr
+    async with nodes_here(tmp_path / "new", founders=1) as nodes:
+        await check_written(nodes, 6, tag="late")
+
+
 async def test_a_single_node_refuses_to_start_and_is_restored_with_a_warning(tmp_path):
     async with nodes_here(tmp_path, founders=1) as nodes:
         await write(nodes, 6)

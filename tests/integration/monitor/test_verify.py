@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import shutil
 from itertools import count
 
 import pytest
@@ -147,6 +148,19 @@ async def test_state_set_aside(three, caplog, monkeypatch):
     three.running[3].monitor._disk._next_look = 0
     async with three.finding("state_set_aside", "node 3 keeps"):
         kept.unlink()
+
+
+@pytest.mark.nightly
+async def test_damaged_files_kept(three, monkeypatch):
+    monkeypatch.setattr("cluster.monitor.disk.EVERY_S", 0.05)
+    await write(three, 6)
+    await three.stop(3)
+    shutil.rmtree(three.data_dir(3) / "wal")
+    await three.start(3)
+    folder = three.data_dir(3) / "damaged-1"
+    async with three.finding("damaged_files_kept", str(folder)) as found:
+        assert "iB of files" in found["sentence"]
+        shutil.rmtree(folder)
 
 
 async def test_a_rejected_state_is_not_served_after_a_restart(three):

@@ -199,6 +199,15 @@ def test_changes_of_members_are_told_until_the_plan_is_reached(caplog) -> None:
         assert adopted(edit(topology.document, 3)) == [line]
 
 
+def test_no_progress_lines_follow_the_advice_for_a_partition_without_a_leader(caplog) -> None:
+    node = Observed(caplog)
+    node.change(learning=True)
+    node.findings = [Finding("no_leader", "critical", "none", "restore", (1, 2), (0, 1, 2))]
+    node.said()
+    assert node.said(3) == ["no_leader: none. To do: restore"]
+    assert node.said(10) == ["partition 3: being copied, 0 of 0 log entries"]
+
+
 def test_findings_that_last_are_logged_with_their_code(caplog) -> None:
     node = Observed(caplog)
     spare = Finding("no_spare_voter", "warning", "no spare", "start node 3", (3,), (0,))

@@ -72,6 +72,7 @@ def _moving(node: Node, *, state_of_3: str = "leaving") -> ClusterView:
 NEW = Replica(3, behind=50_000, learning=True)
 REPAIRED = Partition(0, 1, THREE[:2], lost=(3,), copies=(NEW,), level=13)
 SAME = [Node(node, version="0.12.0") for node in (1, 2, 3)]
+MOVED_ASIDE = NodeHealth(damaged_folders="/data/damaged-1", damaged_folder_bytes=2048)
 UNLED = Node(1, vitals=NodeHealth(control="unled"))
 
 
@@ -290,6 +291,7 @@ CASES = [
         "replicas_differ",
         "partition 1: the last replica comparison",
     ),
+    (_nodes(vitals=MOVED_ASIDE), "damaged_files_kept", "node 3 keeps 2.0 KiB of files"),
     (_nodes(vitals=NodeHealth(set_aside_bytes=2048)), "state_set_aside", "node 3 keeps 2.0 KiB"),
     (
         _nodes(
