@@ -186,6 +186,9 @@ REWORDED_TEXTS: Final = 20
 WRITE_MEMORY: Final = 20
 """From this level on a Redis write may carry a limit of its memory."""
 
+PENDING_CHANGES: Final = 20
+"""From this level on a state's file may have changes that are not merged into its tables yet."""
+
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
 """In the number of a LEVEL entry: the cluster is new, and gets the defaults of the level."""

@@ -93,6 +93,8 @@ class StreamedSnapshots:
         term = self._wal.group(partition.partition_id).term_at(index)
         if partition.broken or index < least or term is None or not isinstance(store, LmdbStore):
             return None
+        if store.is_merging:
+            return None
         stream = self._streams[partition.partition_id] = _Stream(partition, store.pin(), term)
         return stream
 

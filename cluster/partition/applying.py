@@ -4,7 +4,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from cluster.partition.slices import TimeSlicer
-from cluster.state.errors import MapFull, StoreFull
+from cluster.state.errors import MapFull, StoreFull, StoreMerging
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -29,6 +29,7 @@ BUFFERED_BYTES_MAX = 40 << 20
 _CHECKPOINT_WAIT_S: Final = 3.0
 _AGAIN_S: Final = 0.5
 """Delay before storing is tried again after the disk was full."""
+_MERGE_AGAIN_S: Final = 0.01
 _MAP_FULL: Final = (
     b"the partition has outgrown its memory map on the leader: restart that node, see `flo doctor`"
 )
@@ -197,7 +198,8 @@ class EntryApplier:
         if not self.disk_full:
             logger.error("partition %d stops applying log entries: %s", self._partition_id, error)
         self.disk_full, self.map_full = True, isinstance(error, MapFull)
-        self._again_at = self._clock.monotonic() + _AGAIN_S
+        delay_s = _MERGE_AGAIN_S if isinstance(error, StoreMerging) else _AGAIN_S
+        self._again_at = self._clock.monotonic() + delay_s
 
     def _note_space(self) -> None:
         if self.disk_full:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 _TOLERANCE: Final = 100
 """Together, the leaders may leave this fraction of a limit uncounted."""
+_CEILING_EXTRA_BYTES: Final = 1 << 20
 
 
 class ClusterUsage:
@@ -33,6 +34,8 @@ class ClusterUsage:
         self._sums: dict[bytes, tuple[int, int]] = {}
         """By namespace: its bytes, and the number of partitions that have reported them."""
         self._accepted: dict[int, dict[bytes, int]] = {}
+        self._full_at: dict[bytes, int] = {}
+        """By full namespace, its bytes when this node first found it full."""
 
     def set_share(self, partition: int, share: dict[bytes, int]) -> None:
         self._accepted.pop(partition, None)
@@ -47,6 +50,16 @@ class ClusterUsage:
             used, count = self._sums.pop(namespace, (0, 0))
             if count + sign:
                 self._sums[namespace] = (used + sign * nbytes, count + sign)
+            else:
+                self._full_at.pop(namespace, None)
+
+    def is_over_ceiling(self, namespace: bytes) -> bool:
+        """Whether a full namespace has doubled since: a Redis producer may look like a consumer.
+        The limit itself is no measure, as it may have been set far below a backlog."""
+        used, count = self._sums.get(namespace, (0, 0))
+        if count < self._partition_count:
+            return False
+        return used > 2 * self._full_at.setdefault(namespace, used) + _CEILING_EXTRA_BYTES
 
     def is_full(self, quotas: Quotas, namespace: bytes) -> bool:
         """Until all partitions have reported, as after a restart, the stored verdict holds."""
@@ -76,6 +89,7 @@ class ClusterUsage:
             return None
         if self.is_full(quotas, namespace):
             return OVER_LIMIT, namespace_full(namespace, limit).encode()
+        self._full_at.pop(namespace, None)
         accepted = self._accepted.setdefault(partition, {})
         accepted[namespace] = accepted.get(namespace, 0) + size + ITEM_BYTES
         free = limit - self._sums.get(namespace, (0, 0))[0]

@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING, Final, NoReturn, cast
 
 import lmdb
 
+from cluster.levels import PENDING_CHANGES
 from cluster.partition.progress import CountedReads, CountedWrites, Progress
 from cluster.primitives.redis.scripts.rounds import ScriptRound
 from cluster.primitives.usage.meter import Meter
 from cluster.raft.configuration import Configuration, decode_configuration
-from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
+from cluster.state.errors import CorruptState, MapFull, StoreFull, StoreMerging, UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
 from cluster.state.parts import drop_parts, join_parts, joined_bytes, stage_part
@@ -21,6 +22,7 @@ from cluster.state.store import LATER_TABLES, Table, verified_reads, verified_wr
 from cluster.state.yield_points import NO_RESTS, YieldPoints
 from cluster.storage.lmdb_errors import DISK_ERRORS
 from cluster.storage.lmdb_store import LmdbStore
+from cluster.storage.pending_changes import saves_space
 from cluster.storage.records import (
     COMMANDS_KIND,
     CONFIGURATION_KIND,
@@ -156,6 +158,8 @@ class Replica:
         """Whether it runs on a damaged state; see `cluster/upkeep/degrading.py`."""
         self.failure: Failure | None = None
         """Set by the first exception that an entry has caused, whatever its type."""
+        if isinstance(store, LmdbStore):
+            store.load_pending()
         with store.read() as stored:
             txn = verified_reads(stored)
             machine.load(txn)
@@ -193,6 +197,11 @@ class Replica:
     def unstored_bytes(self) -> int:
         """Approximate memory taken by changes that are not stored yet."""
         return self._changes.nbytes
+
+    @property
+    def merge_needs_checkpoint(self) -> bool:
+        store = self._store
+        return isinstance(store, LmdbStore) and store.merge_needs_checkpoint
 
     @property
     def has_long_store(self) -> bool:
@@ -385,6 +394,7 @@ class Replica:
         memory.
         """
         assert self._usable, "this replica stopped at an error and must be reopened"
+        self._merge()
         if self.stored_index == self._machine.applied_index:
             return
         if self.is_unstorable and self.unstored_bytes <= UNSTORABLE_BYTES_MAX:
@@ -396,7 +406,7 @@ class Replica:
             self.meter.before_store(self._changes, self.rests if self.has_long_store else NO_RESTS)
         except Exception as error:
             self._fail_to_store(_reported(self._store, error))
-        # Rests would count as the time of the store.
+        # YieldPoints would count as the time of the store.
         is_long, nbytes = self.has_long_store, self.unstored_bytes
         pace, rests = (None, self.rests) if is_long else (self._pace, NO_RESTS)
         if pace is not None:
@@ -404,8 +414,7 @@ class Replica:
         # An open read transaction would keep LMDB from reusing free pages.
         self._reading.close()
         try:
-            with self._store.write() as txn:
-                self._changes.write_to(CountedWrites(verified_writes(txn), self.progress), rests)
+            self._write(rests)
         except StoreFull:
             self._changes.move_to(self._begin_read())
             self._usable = True
@@ -431,6 +440,42 @@ class Replica:
         if pace is not None:
             pace.stored(nbytes)
         self._usable = True
+        self._merge()
+
+    def _write(self, rests: YieldPoints) -> None:
+        store, changes = self._store, self._changes
+        try:
+            with store.write() as txn:
+                changes.write_to(CountedWrites(verified_writes(txn), self.progress), rests)
+        except StoreFull as error:
+            if isinstance(error, MapFull) or self.is_degraded or self.level < PENDING_CHANGES:
+                raise
+            if not isinstance(store, LmdbStore) or not saves_space(changes):
+                raise
+        else:
+            return
+        store.write_pending(changes, rests)
+
+    def _merge(self) -> None:
+        """Advances the merge of pending changes, if any. Raises `StoreFull` unless that ends it."""
+        store = self._store
+        if not isinstance(store, LmdbStore) or not store.is_merging:
+            return
+        self._reading.close()
+        try:
+            is_done = store.merge_some()
+        except StoreFull:
+            self._changes.move_to(self._begin_read())
+            raise
+        except Exception as error:
+            self._usable = False
+            self._fail_to_store(error)
+        self._changes.move_to(self._begin_read())
+        if not is_done:
+            raise StoreMerging(
+                f"no space to store a large change in {store.path} at once. It is stored in steps,"
+                " and the partition then resumes automatically"
+            )
 
     @property
     def awaits_checkpoint(self) -> bool:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.refusals import NO_SPACE, TOO_MANY_DELETES
-from cluster.levels import LARGE_REDIS
+from cluster.levels import LARGE_REDIS, PENDING_CHANGES
 from cluster.partition.cluster_usage import ClusterUsage
 from cluster.partition.reads import Waiter
 from cluster.primitives.growth import DATA, NONE, WORK, growth_of
@@ -97,7 +97,9 @@ class SpaceAdmission:
         if most == DATA and self.has_limits:
             refusal = self.usage.admit(self.number, self._replica.quotas, command, size)
             if refusal is not None:
-                return WORK, refusal
+                fields: Any = command
+                is_over = command[0] == REDIS_WRITE and self.usage.is_over_ceiling(fields[4])
+                return NONE if is_over else WORK, refusal
         return most, NO_SPACE
 
     def submit(self, command: Command, size: int, waiter: Waiter) -> None:
@@ -134,11 +136,11 @@ class SpaceAdmission:
             if not (self.budget.full or self.usage.is_full(self._replica.quotas, command[4])):
                 self._credit.pop(command[4], None)
             elif command[0] == EFFECTS:
-                if command[7] and redis.has_any(decode(command[7]) or (), redis.TAKES - redis.POPS):
-                    self._add_credit(command[4], 0)
+                if command[7] and redis.is_consuming(decode(command[7]) or ()):
+                    self._add_credit(command[4], sum([len(reply) for reply in result[2]]))
             else:
                 for words, reply in zip(decode(command[6]) or (), result[2], strict=False):
-                    if redis.name_of(words) in redis.TAKES and not reply.startswith(_EMPTY_REPLIES):
+                    if redis.is_consuming((words,)) and not reply.startswith(_EMPTY_REPLIES):
                         self._add_credit(command[4], len(reply))
 
     def _add_credit(self, namespace: bytes, nbytes: int) -> None:
@@ -165,7 +167,7 @@ class SpaceAdmission:
             first = (0, REPLIES, (redis.reply_of(TOO_MANY_DELETES),))
             self._refuse(command, size, waiter, TOO_MANY_DELETES if len(units) == 1 else first)
         elif count == len(units):
-            if command[5] & ATOMIC and self._must_remove(namespace, commands):
+            if command[5] & ATOMIC and self._must_take(namespace, commands):
                 command = (*command[:5], command[5] | SCRIPTED, *command[6:])
             self.add(command, size, waiter)
         elif count:
@@ -177,8 +179,10 @@ class SpaceAdmission:
             self._refuse(command, size, waiter, refusal if count == len(units) else replies)
 
     def _storable(self, units: Sequence[Sequence[Words]]) -> int:
-        """How many of them the next entry may have. Each deleted row may copy a page, and an entry
-        whose changes cannot be stored stops its partition."""
+        """How many of them the next entry may have. Each deleted row may copy a page, and below
+        `PENDING_CHANGES` an entry whose pages do not fit stops its partition."""
+        if self._replica.level >= PENDING_CHANGES:
+            return len(units)
         if not (self._commands.are_queued or self._commands.deferred):
             self._queued_deletes = 0
         left = max(0, max(_DELETES_MIN, self.budget.left // _PAGE_BYTES) - self._queued_deletes)
@@ -188,13 +192,13 @@ class SpaceAdmission:
                 return count
         return len(units)
 
-    def _must_remove(self, namespace: bytes, commands: Sequence[Words]) -> bool:
-        """Whether a transaction is admitted only for a removal, which may find nothing. It then
+    def _must_take(self, namespace: bytes, commands: Sequence[Words]) -> bool:
+        """Whether a transaction is admitted only for a take, which may find nothing. It then
         runs like a script, and is judged by its effects."""
-        if self._replica.level < LARGE_REDIS or redis.has_any(commands, redis.POPS):
+        if self._replica.level < LARGE_REDIS or not redis.is_consuming(commands):
             return False
         others = [words for words in commands if redis.name_of(words) not in redis.TAKES]
-        return len(others) < len(commands) and not self._admits(namespace, others, WORK, pays=True)
+        return not self._admits(namespace, others, WORK, pays=True)
 
     def _admits(
         self, namespace: bytes, commands: Sequence[Words], most: int, *, pays: bool = False

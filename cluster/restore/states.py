@@ -63,6 +63,7 @@ class States:
         OSError, CorruptState, and UnknownCommand for a later level."""
         self.drop(number)
         self.stores[number] = self.open_store(number, self.folder_of(number), snapshot)
+        self.stores[number].merge_all()
         if check:
             with self.stores[number].read() as txn:
                 for _ in checked_rows(txn):

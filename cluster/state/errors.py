@@ -24,6 +24,10 @@ class StoreFull(Exception):
     """
 
 
+class StoreMerging(StoreFull):
+    """The store takes no changes until it has merged earlier ones; each attempt advances that."""
+
+
 class MapFull(StoreFull):
     """The state has outgrown its memory map; the disk may have space.
 

@@ -183,6 +183,13 @@ class Overlay(WriteTransaction):
                 copied.drafts = changes.drafts.copy()
         return copy
 
+    def above(self, below: ReadTransaction) -> Overlay:
+        """The same changes, only to be read, above a state that differs in changed rows at most.
+        None of them may come from `insert`."""
+        shared = Overlay(below)
+        shared._tables = self._tables
+        return shared
+
     def get(self, table: Table, key: bytes) -> bytes | None:
         number: int = table
         changes = self._tables[number]

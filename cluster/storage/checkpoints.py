@@ -56,6 +56,8 @@ class LmdbCheckpoints:
         self._pins: list[lmdb.Transaction[bytes]] = [] if self._is_first else [env.begin()]
         """The oldest one also protects all later versions."""
         self.index = 0
+        self.count = 0
+        """Of those that were written since the state was opened."""
         self.written_bytes = 0
         self._commit_bytes = 0
         self._next_index = 0
@@ -95,6 +97,7 @@ class LmdbCheckpoints:
             if self._is_first:
                 forget_boot(self._data.parent)
             self.index, self._is_first = self._next_index, False
+            self.count += 1
         elif len(self._pins) > 1 or not has_checkpoint(self._data.parent):
             self._pins.pop().abort()
 

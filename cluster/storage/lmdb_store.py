@@ -13,12 +13,13 @@ import os
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import lmdb
 
 from cluster.state.errors import CorruptState, MapFull, StoreFull
-from cluster.state.store import LATER_TABLES, Table
+from cluster.state.store import LATER_TABLES, Table, verified_reads, verified_writes
+from cluster.storage import files, pending_changes
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.checkpoints import LmdbCheckpoints
 from cluster.storage.files import DiskFailed, SyncFailed, sync_path
@@ -43,7 +44,13 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from types import TracebackType
 
+    from cluster.state.overlay import Overlay
+    from cluster.state.store import ReadTransaction
+    from cluster.state.yield_points import YieldPoints
+
 _log = logging.getLogger(__name__)
+
+_PARTS_PER_STEP: Final = 8
 
 
 def _oldest_format() -> dict[str, Any]:
@@ -97,14 +104,16 @@ class _Reader:
 
     __slots__ = ("_stale", "_store", "_transaction", "_txn", "_users")
 
-    def __init__(self, store: LmdbStore, tables: Tables) -> None:
+    def __init__(self, store: LmdbStore, tables: Tables, pending: Overlay | None) -> None:
         self._store = store
         self._txn = tables.env.begin()
-        self._transaction = LmdbReadTransaction(self._txn, tables)
+        self._transaction: ReadTransaction = LmdbReadTransaction(self._txn, tables)
+        if pending is not None:
+            self._transaction = pending.above(verified_reads(self._transaction))
         self._users = 0
         self._stale = False
 
-    def __enter__(self) -> LmdbReadTransaction:
+    def __enter__(self) -> ReadTransaction:
         assert not self._stale, (
             "a read transaction must be entered immediately after it is requested"
         )
@@ -200,6 +209,12 @@ class LmdbStore:
         self._copies = 0
         self._sync_error: Exception | None = None
         self._live_bytes: int | None = None
+        self.is_merging = False
+        """Whether the file may have pending changes. It is then neither written nor copied."""
+        self._pending: Overlay | None = None
+        self._merge_count = 0
+        self._was_merge_last = False
+        self._free_bytes_min = 0
         self._trust = IntegrityMarkers(self.path, boot_id)
         self._trust.prepare(source, begin_anew, moves_source=moves_source)
         self.lacked_boot_id = self._trust.lacked_boot_id
@@ -271,6 +286,7 @@ class LmdbStore:
 
     def pin(self) -> PinnedState:
         """The last commit, for other threads. It is closed with the store at the latest."""
+        assert not self.is_merging, "the tables are incomplete"
         self._pinned = [each for each in self._pinned if not each.is_closed]
         self._pinned.append(PinnedState(self._tables))
         return self._pinned[-1]
@@ -292,16 +308,81 @@ class LmdbStore:
         set_full_check(self.path, is_needed=bool(damaged))
         return f"table {damaged[0].table.name}: {damaged[0].why}" if damaged else None
 
-    def read(self) -> AbstractContextManager[LmdbReadTransaction]:
+    def read(self) -> AbstractContextManager[ReadTransaction]:
         """The last committed state; all reads until the next commit share one LMDB transaction."""
         reader = self._reader
         if reader is None:
-            reader = self._reader = _Reader(self, self._tables)
+            reader = self._reader = _Reader(self, self._tables, self._pending)
         return reader
 
     def write(self) -> AbstractContextManager[LmdbWriteTransaction]:
         """A transaction that commits without a sync; see `cluster.state.store.Store.write`."""
+        assert not self.is_merging, "pending changes would overwrite these"
+        self._was_merge_last = False
         return _Writer(self, self._tables)
+
+    def write_pending(self, changes: Overlay, rests: YieldPoints) -> None:
+        """Commits changes in little space; see `pending_changes`. Raises `StoreFull`."""
+        writer = self.write()
+        self.is_merging = True  # Before the commit, for `copy_to`.
+        try:
+            with writer as txn:
+                pending = pending_changes.write_parts(verified_writes(txn), changes, rests)
+        except BaseException:
+            self._set_pending(None)
+            raise
+        self._set_pending(pending)
+
+    def load_pending(self) -> None:
+        """Makes reads show the pending changes of a file that was just opened."""
+        with self.read() as txn:
+            pending = pending_changes.read_parts(verified_reads(txn))
+        if pending is not None:
+            self._set_pending(pending)
+
+    def merge_some(self) -> bool:
+        """Merges a few parts; true after the last. After half of the free space it waits for a
+        checkpoint, which frees the replaced pages. Raises `StoreFull`."""
+        if self.checkpoints.is_current:
+            self._free_bytes_min = self._free_bytes() // 2
+        for _ in range(_PARTS_PER_STEP):
+            if self.is_merging and self._free_bytes() >= self._free_bytes_min:
+                self._merge_part()
+        return not self.is_merging
+
+    def merge_all(self) -> None:
+        """In place of `load_pending`, for a copy without checkpoints, which may be damaged."""
+        with self.read() as txn:
+            pages = txn.stored_rows() if isinstance(txn, LmdbReadTransaction) else None
+            self.is_merging = pending_changes.has_parts(txn if pages is None else pages)
+        while self.is_merging:
+            self._merge_part()
+
+    @property
+    def merge_needs_checkpoint(self) -> bool:
+        """A merge replaces pages without a new applied index."""
+        return self._was_merge_last and not self.checkpoints.is_current
+
+    def _merge_part(self) -> None:
+        with _Writer(self, self._tables) as txn:
+            has_more = pending_changes.merge_part(verified_writes(txn))
+        if not has_more:
+            self._set_pending(None)
+
+    def _set_pending(self, pending: Overlay | None) -> None:
+        self._merge_count += 1
+        self._pending = pending
+        self.is_merging = pending is not None
+        self._was_merge_last = True
+        self._free_bytes_min = self._free_bytes() // 2
+        self.end_write()
+
+    def _free_bytes(self) -> int:
+        return files.free_bytes(self.path) or 0
+
+    def _refuse_incomplete_copy(self, merge_count: int) -> None:
+        if self.is_merging or merge_count != self._merge_count:
+            raise OSError(errno.ENOSPC, "the state is storing a large change in steps")
 
     @property
     def used_bytes(self) -> int:
@@ -328,6 +409,8 @@ class LmdbStore:
             self._copy_to(descriptor)
 
     def _copy_to(self, descriptor: int) -> None:
+        merge_count = self._merge_count
+        self._refuse_incomplete_copy(merge_count)
         try:
             with self.read_ahead.sequential():
                 self._env.copyfd(descriptor, compact=True)
@@ -340,6 +423,7 @@ class LmdbStore:
             self.note_damage(error)
             code = errno.ENOSPC if means_full(error, self.path) else errno.EIO
             raise OSError(code, f"cannot copy the state: {error}") from error
+        self._refuse_incomplete_copy(merge_count)
         self._sync()
 
     def discard(self) -> None:
@@ -398,6 +482,8 @@ class LmdbStore:
             ) from error
         if isinstance(error, (lmdb.Error, OSError)):
             if means_full(error, self.path):
+                with suppress(OSError):  # The pages that it has appended would keep the disk full.
+                    os.truncate(self._file, self.used_bytes)
                 raise StoreFull(
                     f"no space for the state in {self.path}: {error}. Free space on this disk; "
                     "the node then resumes automatically"

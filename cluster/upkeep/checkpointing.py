@@ -95,7 +95,10 @@ class CheckpointScheduler:
         if partition is None or partition.broken:
             return None
         checkpoints = self._checkpoints_of(number)
-        if checkpoints is None or checkpoints.index >= partition.replica.stored_index:
+        if checkpoints is None:
+            return None
+        replica = partition.replica
+        if checkpoints.index >= replica.stored_index and not replica.merge_needs_checkpoint:
             return None
         return checkpoints if self._clock.monotonic() >= self._retry_at.get(number, 0.0) else None
 

@@ -29,7 +29,7 @@ class HolePunchScheduler:
         self._partitions = partitions
         self._clock = clock
         self._passes: dict[int, tuple[int, float]] = {}
-        """The checkpoint and the time at which the last one was queued."""
+        """The count of checkpoints and the time at which the last one was queued."""
 
     def look(self) -> None:
         """Queues the states that may have new free pages."""
@@ -38,9 +38,9 @@ class HolePunchScheduler:
         now = self._clock.monotonic()
         for number in self._partitions:
             store = self._store_of(number)
-            index, at = self._passes.get(number, (0, 0.0))
-            if store is not None and (store.checkpoints.index != index or now >= at + _AGAIN_S):
-                self._passes[number] = store.checkpoints.index, now
+            count, at = self._passes.get(number, (-1, 0.0))
+            if store is not None and (store.checkpoints.count != count or now >= at + _AGAIN_S):
+                self._passes[number] = store.checkpoints.count, now
                 self.queue.append(number)
 
     def step(self) -> None:

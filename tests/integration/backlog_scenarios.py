@@ -1,13 +1,12 @@
 """Cases for `disk_full_scenarios` in which the nodes' own data fills their volumes."""
 
 import asyncio
+import shutil
 import sys
 from contextlib import suppress
 from functools import partial
-from random import Random
 from subprocess import PIPE, STDOUT
 
-import pytest
 from redis import Redis, ResponseError
 
 from bench.chaos.backlog_faults import is_full
@@ -20,6 +19,7 @@ from tests.compat.kit import PROGRAMS
 from tests.compat.redis_apps import PACKAGES
 from tests.integration.kit import check_replicas_agree, eventually
 from tests.integration.small_disks import PATIENCE_MS, SmallDisk, rows_of
+from tests.support.old_release import RELEASE_0_17, unpack
 
 VOLUME_MIB = 64
 
@@ -98,27 +98,63 @@ async def backup_while_full(cluster):
 
 
 async def scattered_deletes(cluster):
-    """Each delete of a small row copies a page, and frees none for a long time."""
-    await begin_on_small_volumes(cluster, [1])
-    keys = []
+    """A delete of every fourth member changes more pages than are free, and empties none."""
+    await begin_on_small_volumes(cluster, cluster.client_ports)
+    members = []
     with Redis("127.0.0.1", cluster.client_ports[1], socket_timeout=60) as redis:
-        # The node is also full for a moment while it has its first, large segment.
-        while len(keys) < 150_000 or not await is_full(cluster):
-            await asyncio.sleep(0.02)
+
+        async def insist(*words):
+            async def runs():
+                with suppress(ResponseError):
+                    return redis.execute_command(*words) is not None
+
+            await eventually(f"{words[0]} runs", runs)
+
+        # A node is also full for a moment while it has its first, large segment.
+        while len(members) < 20_000 or not await is_full(cluster):
             with suppress(ResponseError):
-                batch = [b"%08d" % (len(keys) + number) for number in range(1000)]
-                redis.mset(dict.fromkeys(batch, bytes(100)))
-                keys += batch
-        Random(1).shuffle(keys)
-        async with ClientAccess(cluster.endpoints).client(PATIENCE_MS) as client:
-            with pytest.raises(ResponseError, match="1000 at a time"):
-                redis.delete(*keys[:20_000])
-            while keys:
-                with suppress(ResponseError):  # A store may have to wait for a checkpoint.
-                    redis.delete(*keys[-1000:])
-                    del keys[-1000:]
-            assert redis.dbsize() == 0
-            await client.kv.put("key", b"written")
+                batch = [b"%0300d" % (len(members) + number) for number in range(400)]
+                redis.zadd("z", {member: int(member) for member in batch})
+                members += batch
+        await insist("ZREM", "z", *members[::4])
+        await cluster.says(1, "It is stored in steps")
+        await restart(cluster)
+        await insist("ZREM", "z", *members[2::4])
+        await insist("DEL", "other")
+        assert redis.zrange("z", 0, -1) == members[1::2]
+        await insist("ZREMRANGEBYSCORE", "z", 100, "inf")
+        await insist("SET", "key", "written")
+    await cluster.level()
+    await check_replicas_agree(cluster)
+
+
+async def filled_by_0_17(cluster):
+    """That release has no reserve. The upgrade is held, so the rescue happens at its level."""
+    old = unpack(RELEASE_0_17, cluster.directory / "release")
+    for node in cluster.client_ports:
+        cluster.kill(node)
+        shutil.rmtree(cluster.directory / f"node-{node}")
+        SmallDisk(cluster.directory / f"node-{node}", "160m")
+    cluster.settings = old.environment
+    await asyncio.gather(*[asyncio.to_thread(cluster.start, n) for n in cluster.client_ports])
+    await cluster.led()
+    held = old.flo("cluster", "upgrade", "--hold", "--host", cluster.endpoints)
+    assert held.returncode == 0, held.stderr
+
+    async def have_no_space():
+        nodes = [rows_of(cluster, node) for node in cluster.client_ports]
+        return sum(any(row["disk_full"] for row in rows) for rows in nodes) >= 2
+
+    reach = ClientAccess(cluster.endpoints)
+    async with reach.client(PATIENCE_MS) as client:
+        backlog = QueueBacklog(reach, client)
+        await backlog.fill(have_no_space)
+        cluster.settings = {}
+        await restart(cluster)
+        await backlog.empty(cluster.partitions)
+    await cluster.level()
+    assert {row["level"] for row in rows_of(cluster, 1)} == {19}
+    await check_replicas_agree(cluster)
 
 
 async def one_small_volume(cluster):

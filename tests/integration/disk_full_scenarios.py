@@ -178,7 +178,8 @@ CASES: dict[str, tuple[int, Callable[[SmallDiskCluster], Awaitable[None]]]] = {
     "receiving a snapshot": (3, receiving_a_snapshot_fills),
     "backlogs in turn": (3, backlogs.backlogs_in_turn),
     "backup while full": (1, backlogs.backup_while_full),
-    "scattered deletes": (1, backlogs.scattered_deletes),
+    "scattered deletes": (3, backlogs.scattered_deletes),
+    "filled by 0.17": (3, backlogs.filled_by_0_17),
     "Celery and BullMQ": (1, backlogs.redis_workers),
     "one small volume": (3, backlogs.one_small_volume),
 }

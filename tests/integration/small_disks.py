@@ -167,6 +167,7 @@ class Row(TypedDict):
     takes_part: bool
     learning: bool
     applied_index: int
+    level: int
     disk_full: bool
     broken: str | None
 

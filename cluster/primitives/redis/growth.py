@@ -33,9 +33,8 @@ TAKES: Final = _names(
     "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin lmove lmpop lpop lrem rpop"
     " rpoplpush smove spop srem xack xautoclaim xclaim xreadgroup zmpop zpopmax zpopmin zrem"
 )
-"""These mark a transaction or a script as a consumer's. Producers use deletes and trims too."""
-POPS: Final = TAKES - _names("lrem srem xack zrem")
-"""The takes that producers do not use."""
+"""See `is_consuming`. Producers use deletes and trims too."""
+_MOVES: Final = _names("blmove brpoplpush lmove rpoplpush smove")
 _DELETES_BY_NAME: Final = _names("del hdel srem unlink xack xdel zrem")
 PUSHES: Final = _names("linsert lpush lpushx rpush rpushx xadd")
 ADDING: Final = PUSHES | _names(
@@ -91,7 +90,27 @@ def growth_of(words: Words) -> int:
 def growth_of_all(commands: Sequence[Words]) -> int:
     """Of a transaction, or of the effects of a script."""
     growth = max([NONE, *[growth_of(words) for words in commands]])
-    return WORK if growth == DATA and has_any(commands, TAKES) else growth
+    return WORK if growth == DATA and is_consuming(commands) else growth
+
+
+def is_consuming(commands: Sequence[Words]) -> bool:
+    """Whether they take from a key to which they do not add. BullMQ may refill all such keys when
+    it ends one job and takes the next, but then it also deletes the job's lock."""
+    sources: list[Sequence[bytes]] = []
+    refilled: set[bytes] = set()
+    unlocks = False
+    for words in commands:
+        name = name_of(words)
+        if name in _MOVES:
+            sources.append(words[1:2])
+            refilled.add(words[2])
+        elif name in TAKES and (row := look_up(COMMANDS, words)) is not None:
+            sources.append(row.keys_in(words))
+        elif name in ADDING:
+            refilled.add(words[1])
+        elif name == "del" and words[1].endswith(b":lock"):
+            unlocks = True
+    return any(unlocks or refilled.isdisjoint(keys) for keys in sources)
 
 
 def named_deletes(commands: Sequence[Words]) -> int:

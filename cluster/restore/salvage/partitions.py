@@ -54,6 +54,7 @@ def salvage(states: States, number: int, origin: SalvageSource, advance: Advance
     store = states.open_store(number, folder)
     try:
         holes = [] if origin.file is None else _copy_rows(origin.file, store, advance)
+        store.merge_all()
         damaged = {each.table for each in holes}
         with store.write() as txn:
             is_placed = origin.entry is not None or txn.get(Table.META, STATE_KEY) is not None

@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from cluster.levels import PENDING_CHANGES
 from cluster.primitives.growth import DATA, NONE, WORK
 from cluster.primitives.kv.layouts import INCR
 from cluster.state.commands import OPEN_SESSION
@@ -28,6 +29,11 @@ def cluster():
 @pytest.fixture
 def space(cluster):
     return cluster.nodes[1].partitions[0].space
+
+
+@pytest.fixture
+def before_pending_changes(monkeypatch):
+    monkeypatch.setattr("tests.unit.node.small_cluster.NEWEST", PENDING_CHANGES - 1)
 
 
 def refusals(client, *commands):
@@ -70,6 +76,56 @@ def test_a_removal_of_nothing_makes_no_consumer(cluster, space):
     assert not any(refusals(client, "MULTI", "ZREM due job", "HSET busy job 1", "EXEC"))
 
 
+@pytest.mark.parametrize(
+    "disguise",
+    [
+        ["RPOP nothing"],
+        ["BLPOP nothing 1"],
+        ["ZMPOP 1 nothing MIN"],
+        ["XREADGROUP GROUP g me STREAMS s >"],
+        ["RPOP l"],
+        ["RPOPLPUSH other other"],
+        ["SADD set 1", "SPOP set"],
+    ],
+    ids=" ".join,
+)
+def test_a_pop_makes_no_consumer_of_a_producer(cluster, space, disguise):
+    client = Connection(cluster)
+    client("RPUSH l 1")
+    client("RPUSH other 1")
+    client("XGROUP CREATE s g $ MKSTREAM")
+    client("XGROUP CREATECONSUMER s g me")
+    space.budget.full[1] = WORK
+    assert refusals(client, "MULTI", *disguise, "LPUSH l 1 2", "EXEC")[-1]
+    assert refusals(client, "RPOPLPUSH other other", "SET k 1") == [False, True]
+    assert not any(refusals(client, "MULTI", "RPOP other", "LPUSH l 1", "EXEC"))
+
+
+def test_a_worker_that_releases_a_lock_may_refill_what_it_takes_from(cluster, space):
+    client = Connection(cluster)
+    client("RPUSH active 1")
+    client("SET 1:lock me")
+    space.budget.full[1] = WORK
+    retry = ("MULTI", "DEL 1:lock", "LREM active 1 1", "LPUSH active 1", "EXEC")
+    assert [refusals(client, *retry)[-1] for _ in range(2)] == [False, True]
+
+
+def test_consumers_can_only_double_a_full_namespace(cluster, space):
+    client, move = Connection(cluster), ("MULTI", "RPOP a", "LPUSH b 1 2", "EXEC")
+    client("RPUSH a 1 2 3 4 5 6")
+    cluster.nodes[1].partitions[0].replica.quotas.namespaces[b"redis0"] = MIB
+    for mebibytes, is_refused in ((10, False), (20, False), (22, True), (0, False), (30, False)):
+        space.usage.set_share(0, {b"redis0": mebibytes * MIB})
+        assert ("OOM not run" in repr(client(*move))) == is_refused
+        assert refusals(client, "LPOP b") == [False]
+
+
+def test_a_delete_of_any_size_is_admitted(cluster, space):
+    space.budget.full[1], space.budget.left = WORK, 0
+    assert Connection(cluster)(["DEL", *range(2000)]) == 0
+
+
+@pytest.mark.usefixtures("before_pending_changes")
 def test_a_delete_that_may_copy_more_pages_than_fit_is_refused(cluster, space):
     client, many = Connection(cluster), ["DEL", *range(2000)]
     client("SET 1999 1")
@@ -80,6 +136,7 @@ def test_a_delete_that_may_copy_more_pages_than_fit_is_refused(cluster, space):
     assert client(many) == 1
 
 
+@pytest.mark.usefixtures("before_pending_changes")
 def test_deletes_of_several_clients_get_separate_entries(cluster, space):
     clients = [Connection(cluster) for _ in range(3)]
     clients[0]("SET 1 1")
