@@ -48,6 +48,7 @@ class EntryApplier:
     map_full = False
     """Whether the cause is the state's memory map, and not the disk."""
     _again_at = 0.0
+    _retried_at = 0.0
 
     def __init__(
         self,
@@ -164,6 +165,9 @@ class EntryApplier:
         replica.rests.meter.nbytes = 0 if entries else replica.unstored_bytes
         if self.disk_full or not entries:
             nbytes = replica.unstored_bytes
+            if nbytes > BUFFERED_BYTES_MAX:
+                self._has_buffers = True  # Also if the store raises.
+            self._retried_at = self._clock.monotonic()
             replica.store()
             if nbytes > BUFFERED_BYTES_MAX:
                 self._await_checkpoint()
@@ -183,6 +187,7 @@ class EntryApplier:
             return
         if self._has_buffers:
             self._has_buffers = not self._replica.free_buffers()
+        self._retried_at = self._clock.monotonic()
         try:
             self._replica.store()
         except StoreFull as error:
@@ -195,11 +200,14 @@ class EntryApplier:
         return self.disk_full and self._clock.monotonic() < self._again_at
 
     def _note_full(self, error: StoreFull) -> None:
-        if not self.disk_full:
+        was_full = self.disk_full
+        if not was_full:
             logger.error("partition %d stops applying log entries: %s", self._partition_id, error)
         self.disk_full, self.map_full = True, isinstance(error, MapFull)
         delay_s = _MERGE_AGAIN_S if isinstance(error, StoreMerging) else _AGAIN_S
-        self._again_at = self._clock.monotonic() + delay_s
+        # Checkpoints and hole punching, which make the space, get at least as much time.
+        now = self._clock.monotonic()
+        self._again_at = now + max(delay_s, now - self._retried_at if was_full else 0.0)
 
     def _note_space(self) -> None:
         if self.disk_full:

@@ -406,7 +406,7 @@ class Replica:
             self.meter.before_store(self._changes, self.rests if self.has_long_store else NO_RESTS)
         except Exception as error:
             self._fail_to_store(_reported(self._store, error))
-        # YieldPoints would count as the time of the store.
+        # Yields would count as the time of the store.
         is_long, nbytes = self.has_long_store, self.unstored_bytes
         pace, rests = (None, self.rests) if is_long else (self._pace, NO_RESTS)
         if pace is not None:
@@ -454,6 +454,8 @@ class Replica:
                 raise
         else:
             return
+        if rests is NO_RESTS:
+            rests = YieldPoints(self.progress.on_step)
         store.write_pending(changes, rests)
 
     def _merge(self) -> None:

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 _KEEP_SIZE_AND_PUNCH_HOLE: Final = 3
 _RUN_PAGES_MAX: Final = 2048
+_RUNS_MIN: Final = 256
+"""Of one step, which may have used up its time in reading a large commit's list of free pages."""
 _LIBC: Final = ctypes.CDLL(None, use_errno=True) if IS_LINUX else None
 
 
@@ -38,12 +40,14 @@ class HolePuncher:
         """Continues a pass over the free pages; true at its end. Raises `CorruptState` and OSError,
         with EOPNOTSUPP where there are no holes."""
         page_bytes = self._tables.env.stat()["psize"]
+        runs = 0
         with self._file.open("r+b", buffering=0) as file:
             for transaction, first, count in self._free_runs():
                 if (transaction, first + count) > self._after:
                     _punch(file.fileno(), first * page_bytes, count * page_bytes)
                     self._after = transaction, first + count
-                    if not has_time():
+                    runs += 1
+                    if runs >= _RUNS_MIN and not has_time():
                         return False
         self._after = 0, 0
         return True

@@ -116,6 +116,10 @@ async def scattered_deletes(cluster):
                 batch = [b"%0300d" % (len(members) + number) for number in range(400)]
                 redis.zadd("z", {member: int(member) for member in batch})
                 members += batch
+        # On so small a volume, the space kept for the log could hold a copy of all pages.
+        ballast = [cluster.directory / f"node-{node}/ballast" for node in cluster.client_ports]
+        for file in ballast:
+            file.write_bytes(bytes(max(0, shutil.disk_usage(file.parent).free - (13 << 20))))
         await insist("ZREM", "z", *members[::4])
         await cluster.says(1, "It is stored in steps")
         await restart(cluster)
@@ -123,6 +127,8 @@ async def scattered_deletes(cluster):
         await insist("DEL", "other")
         assert redis.zrange("z", 0, -1) == members[1::2]
         await insist("ZREMRANGEBYSCORE", "z", 100, "inf")
+        for file in ballast:
+            file.unlink()
         await insist("SET", "key", "written")
     await cluster.level()
     await check_replicas_agree(cluster)

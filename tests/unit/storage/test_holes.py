@@ -78,6 +78,19 @@ def test_holes_spare_the_state_and_its_checkpoint(store, tmp_path, seed):
 
 
 @linux_only
+def test_scattered_pages_are_freed_in_few_steps_even_without_time(store):
+    keys = [b"%04d" % number for number in range(1200)]
+    with store.write() as txn:
+        txn.put_all(Table.POSTS, [(key, seal(key, bytes(3000))) for key in keys])
+    with store.write() as txn:
+        for key in keys[::2]:
+            txn.delete(Table.POSTS, key)
+    checkpoint(store)
+    assert [store.holes.punch(lambda: False) for _ in range(3)] == [False, False, True]
+    assert list(content(store.read())) == keys[1::2]
+
+
+@linux_only
 def test_a_pinned_state_has_the_same_copy_each_time(store, tmp_path):
     rng, rows = Random(0), {}
     change(store, rows, rng, 1000)
