@@ -146,8 +146,8 @@ HISTORY: Final = 11
 SCRIPTS: Final = 12
 """From this level on there are all types of Redis, blocking pops, scripts and publications."""
 
-PULSES: Final = 13
-"""Programs of this level send pulses, and expect them."""
+NODE_HEARTBEATS: Final = 13
+"""Programs of this level send node heartbeats, and expect them."""
 
 MEMBERS: Final = 14
 """From this level on the replicas of a partition can change."""

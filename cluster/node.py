@@ -335,10 +335,10 @@ class NodeCore:
         if registry is None or access is None:
             raise AssertionError("a node outside a simulation must have a control partition")
         directory, machine = self._data.directory, self.config.machine
-        reception = JoinHandler(
+        join_handler = JoinHandler(
             topology, directory, registry, access, handler.linked, machine=machine
         )
-        self._network.on_guest = reception.receive
+        self._network.on_guest = join_handler.receive
         self._identity = IdentityManager(
             self._data.directory, self._parts.dispatcher, self._parts.groups, self._executors[0]
         )
@@ -350,7 +350,7 @@ class NodeCore:
 
     def _watch(self, topology: Topology, handler: NodePeerHandler) -> None:
         config, data = self.config, self._data
-        self._chronicle = EventLogger(
+        self._event_logger = EventLogger(
             topology=topology,
             look=self._look_at_replicas,
             reports=handler.reports,
@@ -361,7 +361,7 @@ class NodeCore:
         )
         self._reports = handler.reports
         self._watch_for_damage(topology)
-        self._duties = AssignmentTracker(self._parts, topology, handler.reports, self._api)
+        self._assignments = AssignmentTracker(self._parts, topology, handler.reports, self._api)
         self._in_flight = InFlight(self._parts.dispatcher)
         self._gateway = self._new_gateway(topology, handler)
         self._parts.turns.on_answered = self._gateway.flush
@@ -400,7 +400,7 @@ class NodeCore:
         self._sentinel_events = SentinelEvents(server)
         resp = partial(RespHandler, server, pool)
         return Gateway(
-            self.router, config.limits, self._loop, new_door=flo, serial_doors={RESP: resp}
+            self.router, config.limits, self._loop, new_handler=flo, serial_handlers={RESP: resp}
         )
 
     async def _listen(self) -> None:
@@ -447,7 +447,7 @@ class NodeCore:
                 self.config, self._gateway, self._clock, self._api, access=access, tls=tls
             )
             launch = partial(self._launch_engine, site)
-            self.engine = Supervisor(self._duties.look, launch, self._clock, self._tell_engine)
+            self.engine = Supervisor(self._assignments.look, launch, self._clock, self._tell_engine)
 
     def _tell_engine(self, engine: EngineState) -> None:
         describe = self._parts.describe
@@ -483,11 +483,11 @@ class NodeCore:
             self.engine.tick()
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.
                 self.router.secrets.wrap_retired()
-        if not self._parts.lull.spares_tick and not self._failed:
+        if not self._parts.idle_detector.spares_tick and not self._failed:
             self._degrading.tick()
             self._advice.tell_broken(self._parts.groups, self._needs_no_operator)
         self._scrubbing.tick()
-        self._chronicle.tick()
+        self._event_logger.tick()
         self._addresses.tick()
         self._identity.tick()
         self._send_report()
@@ -530,7 +530,7 @@ class NodeCore:
         packed = self._parts.describe.own_report() if readers else b""
         for node in readers:
             # A status may be late; what serves clients may not.
-            if self._network.has_room(node):
+            if self._network.has_capacity(node):
                 self._network.send_packed(node, packed)
         if readers:
             self._network.flush()

@@ -32,7 +32,7 @@ EXIT_FAILED = 3
 EXIT_REMOVED = 5
 """Service managers do not start the node again after it."""
 _COLLECT_AFTER_OBJECTS = 20_000
-"""With Python's 700, the collector would walk through the requests under way again and again."""
+"""With Python's 700, the collector would walk through the requests in progress again and again."""
 
 
 def run(

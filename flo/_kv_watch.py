@@ -27,7 +27,7 @@ _UNKNOWN = "-"
 
 
 class _VersionWatermark(NamedTuple):
-    """Follows the changes of an answer: all changes of the partition up to this version were
+    """Follows the changes of a response: all changes of the partition up to this version were
     told."""
 
     partition: int
@@ -78,7 +78,7 @@ class Watch:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def next(self) -> KVChange:
-        """The next change. Raises FloError when the watch cannot go on."""
+        """The next change. Raises FloError when the watch cannot continue."""
         while True:
             if self._compacted:
                 await self._begin_anew()
@@ -119,7 +119,7 @@ class Watch:
 
     async def _follow(self, number: int) -> None:
         """Fetches the changes of one partition."""
-        # The first answer says at once what is there.
+        # The first response says at once what is there.
         wait_ms = 0
         try:
             while not self._compacted:

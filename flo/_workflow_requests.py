@@ -1,4 +1,4 @@
-"""Checks and sends the requests of `client.workflow`, and reads their answers."""
+"""Checks and sends the requests of `client.workflow`, and reads their responses."""
 
 from collections.abc import Callable
 from typing import Any, cast

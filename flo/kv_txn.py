@@ -78,7 +78,7 @@ class Transaction:
         self._ended = False
         self._commit_asked = False
         self._commits = RepeatedCommits()
-        self._letters: UnsentMessages | None = None
+        self._unsent_messages: UnsentMessages | None = None
 
     @property
     def id(self) -> int:
@@ -95,11 +95,11 @@ class Transaction:
         """The `Outbox` for writes to any partition and for starting runs. These take effect if and
         only if this object commits the transaction.
         """
-        if self._letters is None:
-            self._letters = UnsentMessages(
+        if self._unsent_messages is None:
+            self._unsent_messages = UnsentMessages(
                 Gateway(self._caller, self._namespace), self._check_unsent
             )
-        return self._letters.outbox
+        return self._unsent_messages.outbox
 
     async def put(
         self,
@@ -272,7 +272,7 @@ class Transaction:
         """
         self._check_open()
         body: Body = TxnCommit(self._namespace, None, self._id)
-        if self._letters is not None and (posts := await self._letters.posts()):
+        if self._unsent_messages is not None and (posts := await self._unsent_messages.posts()):
             body = TxnCommitPosts(self._namespace, self._id, posts)
         self._commit_asked = True
         try:

@@ -225,7 +225,7 @@ class QueueOperations:
         is_leased = info.delivery is Delivery.LEASE
         consumption = ConsumedMessages(
             self._caller,
-            self._desk(queue, options.namespace),
+            self._acknowledger(queue, options.namespace),
             partial(self.dequeue, queue, options=waiting),
             most=count if is_leased else 1,
             lease_ms=lease_ms if is_leased else None,
@@ -261,8 +261,8 @@ class QueueOperations:
             taken = await client.queue.dequeue("mail")
             await client.queue.ack("mail", [message.seq for message in taken.messages])
         """
-        desk = self._desk(queue, options_of(options, AckOptions).namespace)
-        await desk.report_all(seqs_of(seqs), Outcome.DONE, timeout_ms=timeout_ms)
+        acknowledger = self._acknowledger(queue, options_of(options, AckOptions).namespace)
+        await acknowledger.report_all(seqs_of(seqs), Outcome.DONE, timeout_ms=timeout_ms)
 
     async def nack(
         self,
@@ -289,12 +289,12 @@ class QueueOperations:
             await client.queue.nack("mail", [each.seq for each in taken.messages], delay_ms=5000)
         """
         options = options_of(options, NackOptions)
-        desk = self._desk(queue, options.namespace)
+        acknowledger = self._acknowledger(queue, options.namespace)
         given = options.delay_ms if delay_ms is None else delay_ms
         pause_ms = ms_within("delay_ms", given, 0, LEASE_MS_MAX)
         outcome = Outcome.DEAD if options.to_dlq else Outcome.BACK
         ms = None if options.to_dlq else pause_ms or None
-        await desk.report_all(seqs_of(seqs), outcome, ms, timeout_ms=timeout_ms)
+        await acknowledger.report_all(seqs_of(seqs), outcome, ms, timeout_ms=timeout_ms)
 
     async def touch(
         self,
@@ -320,9 +320,9 @@ class QueueOperations:
             await client.queue.touch("mail", leased, QueueTouchOptions(extend_ms=60_000))
         """
         options = options_of(options, QueueTouchOptions)
-        desk = self._desk(queue, options.namespace)
+        acknowledger = self._acknowledger(queue, options.namespace)
         extend_ms = lease_ms_of("extend_ms", options.extend_ms)
-        await desk.report_all(seqs_of(seqs), Outcome.HELD, extend_ms, timeout_ms=timeout_ms)
+        await acknowledger.report_all(seqs_of(seqs), Outcome.HELD, extend_ms, timeout_ms=timeout_ms)
 
     async def peek(
         self,
@@ -629,7 +629,7 @@ class QueueOperations:
         )
         return messages_of(result)
 
-    def _desk(self, queue: str, namespace: str | None) -> QueueAcknowledger:
+    def _acknowledger(self, queue: str, namespace: str | None) -> QueueAcknowledger:
         return QueueAcknowledger(self._caller, *self._place(queue, namespace))
 
     async def _write(self, body: Body, name: bytes, timeout_ms: Duration | None) -> Result:

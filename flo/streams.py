@@ -486,8 +486,8 @@ class StreamOperations:
             await client.stream.group_ack("events", "billing", done)
         """
         options = options_of(options, StreamGroupAckOptions)
-        desk = self._group_desk(stream, group, options.consumer, options.namespace)
-        await desk.report_all(ids_of(ids), Outcome.DONE, timeout_ms=timeout_ms)
+        acknowledger = self._group_acknowledger(stream, group, options.consumer, options.namespace)
+        await acknowledger.report_all(ids_of(ids), Outcome.DONE, timeout_ms=timeout_ms)
 
     async def group_nack(
         self,
@@ -520,8 +520,10 @@ class StreamOperations:
         options = options_of(options, StreamGroupNackOptions)
         given = options.delay_ms if delay_ms is None else delay_ms
         pause_ms = ms_within("delay_ms", given, 0, LEASE_MS_MAX)
-        desk = self._group_desk(stream, group, options.consumer, options.namespace)
-        await desk.report_all(ids_of(ids), Outcome.BACK, pause_ms or None, timeout_ms=timeout_ms)
+        acknowledger = self._group_acknowledger(stream, group, options.consumer, options.namespace)
+        await acknowledger.report_all(
+            ids_of(ids), Outcome.BACK, pause_ms or None, timeout_ms=timeout_ms
+        )
 
     async def group_touch(
         self,
@@ -551,8 +553,8 @@ class StreamOperations:
         """
         options = options_of(options, StreamGroupTouchOptions)
         extend_ms = ms_within_if_given("extend_ms", options.extend_ms, 0, LEASE_MS_MAX)
-        desk = self._group_desk(stream, group, options.consumer, options.namespace)
-        await desk.report_all(ids_of(ids), Outcome.HELD, extend_ms, timeout_ms=timeout_ms)
+        acknowledger = self._group_acknowledger(stream, group, options.consumer, options.namespace)
+        await acknowledger.report_all(ids_of(ids), Outcome.HELD, extend_ms, timeout_ms=timeout_ms)
 
     async def group_claim(
         self,
@@ -1019,7 +1021,7 @@ class StreamOperations:
         )
         return read_result(result)
 
-    def _group_desk(
+    def _group_acknowledger(
         self, stream: str, group: str, consumer: str, space: str | None
     ) -> GroupAcknowledger:
         namespace, name = self._place(stream, space)

@@ -74,12 +74,12 @@ def run(
 
         print(flo.testing.run(ask, messages={"approval": True}))  # True
     """
-    rehearsal = _rehearsal(steps, calls, events, outbox, secrets)
-    rehearsal.state = state
-    main = _first_run(rehearsal, function, value, messages, version)
+    in_memory = _in_memory(steps, calls, events, outbox, secrets)
+    in_memory.state = state
+    main = _first_run(in_memory, function, value, messages, version)
 
     async def play() -> object:
-        await rehearsal.play(main)
+        await in_memory.play(main)
         if main.state is not RunState.COMPLETED:
             cause = None if main.attempt is None else main.attempt.error
             run_id = format_id(main.start.run)
@@ -136,12 +136,12 @@ def record(
         record = flo.testing.record(trip, steps={print: None}, calls={"book car": OSError()})
         print(record.status, record.compensations)  # failed ['print']
     """
-    rehearsal = _rehearsal(steps, calls, events, outbox, secrets)
-    rehearsal.state = state
-    main = _first_run(rehearsal, function, value, messages, version)
+    in_memory = _in_memory(steps, calls, events, outbox, secrets)
+    in_memory.state = state
+    main = _first_run(in_memory, function, value, messages, version)
 
     async def play() -> Record:
-        await rehearsal.play(main)
+        await in_memory.play(main)
         done = [_recorded(step) for step in main.steps if step.kind not in _UNLISTED]
         if main.state is not RunState.COMPLETED:
             return Record("failed", None, text_of(main.output), done)
@@ -178,23 +178,23 @@ def check(app: App, client: object, *, progress: Callable[[int, int], object] | 
     return checking if wrapped is client else cast(Any, client)._runner.run(checking)
 
 
-def _rehearsal(
+def _in_memory(
     steps: Mapping[Any, object] | None,
     calls: Mapping[Any, object] | None,
     events: _Named,
     outbox: list[Any] | None,
     secrets: Mapping[str, str] | None,
 ) -> InMemoryGateway:
-    rehearsal = InMemoryGateway(_by_name(steps), [] if outbox is None else outbox)
-    rehearsal.calls = _by_name(calls)
-    rehearsal.secrets.update(secrets or {})
+    in_memory = InMemoryGateway(_by_name(steps), [] if outbox is None else outbox)
+    in_memory.calls = _by_name(calls)
+    in_memory.secrets.update(secrets or {})
     for name, data in events.items() if isinstance(events, Mapping) else events:
-        rehearsal.coming.append(new_event(name, data, rehearsal.now_ms()))
-    return rehearsal
+        in_memory.coming.append(new_event(name, data, in_memory.now_ms()))
+    return in_memory
 
 
 def _first_run(
-    rehearsal: InMemoryGateway,
+    in_memory: InMemoryGateway,
     function: object,
     value: object,
     messages: _Named,
@@ -202,12 +202,12 @@ def _first_run(
 ) -> InMemoryRun:
     if not isinstance(function, Function):
         raise ValidationError(f"{function!r} is not a function of an app: use @app.function")
-    start = rehearsal.new_start(function, value)
+    start = in_memory.new_start(function, value)
     if function._is_strict:
         verify_input(function, value, start.input)
-    main = rehearsal.add(function, start._replace(version=version or start.version))
+    main = in_memory.add(function, start._replace(version=version or start.version))
     for name, data in messages.items() if isinstance(messages, Mapping) else messages:
-        message = message_of(rehearsal, start.run, name, data)
+        message = message_of(in_memory, start.run, name, data)
         main.messages[message.name].append(message.data)
     return main
 

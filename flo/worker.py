@@ -58,7 +58,7 @@ class Worker(BaseWorker):
         """By what the log calls the work on them."""
         raise NotImplementedError
 
-    def _new_crew(self) -> WorkerLoopInterface:
+    def _new_worker_loop(self) -> WorkerLoopInterface:
         return WorkerLoop(
             self._handler,
             self._sources(),

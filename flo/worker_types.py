@@ -108,7 +108,7 @@ class DeliveryContext:
     In a context that you construct yourself, as in a test, `ack`, `nack` and `touch` do nothing.
     """
 
-    _grip: DeliveryHandle | None = None
+    _delivery_handle: DeliveryHandle | None = None
 
     @property
     def payload(self) -> bytes:
@@ -179,8 +179,8 @@ class DeliveryContext:
         await self._settle(Outcome.HELD)
 
     async def _settle(self, outcome: Outcome, ms: int | None = None) -> None:
-        if self._grip is not None:
-            await self._grip.settle(outcome, ms)
+        if self._delivery_handle is not None:
+            await self._delivery_handle.settle(outcome, ms)
 
 
 @dataclass

@@ -23,7 +23,7 @@ _RESTARTS_MAX = 2
 @dataclass
 class DamageFile:
     """kill -9, then the damage. Stale pages of a state are left to `flo bench damage`: they can
-    give wrong answers until the replicas are compared."""
+    give wrong responses until the replicas are compared."""
 
     node: int
     kind: str

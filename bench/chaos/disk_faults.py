@@ -25,7 +25,7 @@ _FILLER = bytes(8 << 10)
 @dataclass
 class FullDisk:
     """Nothing can be created or grow. With `copies_on_write` even the next write of the log fails;
-    without, a node goes on until it needs a snapshot, a segment or a page more."""
+    without, a node continues until it needs a snapshot, a segment or a page more."""
 
     busy: Sequence[int]
     copies_on_write: bool

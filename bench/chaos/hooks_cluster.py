@@ -234,7 +234,7 @@ class HookedCluster:
         for what in reversed(list(self.unhealed)):
             with suppress(Ineffective):
                 await self.heal(what)
-        # They would go on starting runs, which no worker takes any more.
+        # They would continue starting runs, which no worker takes any more.
         with suppress(FloError):
             for schedule in await self._client.schedules.list():
                 await self._client.schedules.pause(schedule.function)

@@ -109,7 +109,7 @@ class SlowLinks:
 
 @dataclass
 class RefusePeers:
-    """The connections of a node to the others end, and new ones are turned away."""
+    """The connections of a node to the others end, and new ones are rejected."""
 
     silenced: Sequence[int]
     majority: bool = True
@@ -137,7 +137,7 @@ class RefusePeers:
 
 @dataclass
 class RefuseClients:
-    """The connections of clients to a node end, and new ones are turned away."""
+    """The connections of clients to a node end, and new ones are rejected."""
 
     busy: Sequence[int]
     silenced: Sequence[int] = ()

@@ -1,4 +1,4 @@
-"""Writes through each node to each partition, whose answers the liveness check judges."""
+"""Writes through each node to each partition, whose responses the liveness check judges."""
 
 import asyncio
 import time

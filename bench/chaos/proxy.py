@@ -60,7 +60,7 @@ class Direction:
         return self._free_at + slow.delay_s + slow.rng.uniform(0, slow.jitter_s)
 
     async def admit(self, count: int) -> None:
-        """Returns when so many bytes may go on."""
+        """Returns when so many bytes may continue."""
         if not self._open.is_set():
             self.held += count
         while not self._open.is_set():
@@ -80,7 +80,7 @@ class Link:
         """From those who connect."""
         self.backward = backward or Direction()
         self.refused = 0
-        """Connections ended or turned away by `refuse`."""
+        """Connections ended or rejected by `refuse`."""
         self._target_port = target_port
         self._refusing = False
         self._server: asyncio.Server | None = None
@@ -193,7 +193,7 @@ async def _pass(data: bytes, writer: asyncio.StreamWriter, direction: Direction)
 async def _pass_late(
     data: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: Direction
 ) -> None:
-    """Until nothing is under way. It reads on meanwhile, so that delays do not add up."""
+    """Until nothing is in progress. It reads on meanwhile, so that delays do not add up."""
     now = asyncio.get_running_loop().time
     under_way = deque([(direction.due(len(data), now()), data)])
     count = len(data)

@@ -1,4 +1,4 @@
-"""Faults from a seed, one after the other, while clients go on; all kinds of runs use this."""
+"""Faults from a seed, one after the other, while clients continue; all kinds of runs use this."""
 
 import asyncio
 import math
@@ -124,7 +124,7 @@ class Rounds:
     before_round: list[Callable[[set[str]], Awaitable[None]]] = field(default_factory=list)
     """Awaited with the groups of the next round's faults, outside its span."""
     before_fault: list[Callable[[], None]] = field(default_factory=list)
-    """Called a moment before each round, by which loads have calls under way when it strikes."""
+    """Called a moment before each round, by which loads have calls in progress when it strikes."""
     after_fault: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Awaited after each round, outside its span."""
     fleet: Fleet | None = None

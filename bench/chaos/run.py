@@ -83,7 +83,7 @@ class Run:
                 group.create_task(load.more())
 
     async def _work(self, say: Say) -> None:
-        """The first failure ends it, as the faults must not go on without clients."""
+        """The first failure ends it, as the faults must not continue without clients."""
         parts = [(CLUSTER, "The cluster recovers after every fault.", self._hurt(say))]
         parts += [
             (load.name, "Clients see only errors that faults explain.", self._work_on(load))

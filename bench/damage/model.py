@@ -1,4 +1,4 @@
-"""The writes of a trial, and the answers that reads must give after them."""
+"""The writes of a trial, and the responses that reads must give after them."""
 
 import asyncio
 from collections.abc import Awaitable, Mapping, Sequence
@@ -16,7 +16,7 @@ _NAMES = ("a", "b", "c")
 
 
 class WrongAnswer(Exception):
-    """An answer contradicts the acknowledged writes."""
+    """A response contradicts the acknowledged writes."""
 
 
 @dataclass
@@ -84,7 +84,7 @@ def _compare(what: str, found: Mapping[Any, object], right: Mapping[Any, object]
 
 
 async def _all(calls: Sequence[Awaitable[object]]) -> None:
-    """An error of one call must not hide the wrong answer of another."""
+    """An error of one call must not hide the wrong response of another."""
     results = await asyncio.gather(*calls, return_exceptions=True)
     errors = [each for each in results if isinstance(each, BaseException)]
     if errors:

@@ -1,4 +1,4 @@
-"""One trial: returns to the baseline, damages it, starts its nodes, and judges every answer."""
+"""One trial: returns to the baseline, damages it, starts its nodes, and judges every response."""
 
 import asyncio
 import os

@@ -43,7 +43,7 @@ class AuditedLoad:
         """The numbers of the keys."""
         self.due = array("d")
         self.answered = array("d")
-        """Both of the calls that succeeded, in the order of their answers."""
+        """Both of the calls that succeeded, in the order of their responses."""
         self.written = [array("d") for _ in range(partitions)]
         """When puts were acknowledged, by partition."""
         self.failures: list[Failure] = []
@@ -66,7 +66,7 @@ class AuditedLoad:
 
     @asynccontextmanager
     async def running(self, endpoints: str, rate: int) -> AsyncGenerator[None]:
-        """The load runs during the block, after `fill`; its end waits for the calls under way."""
+        """The load runs during the block, after `fill`; its end waits for the calls in progress."""
         calls: set[asyncio.Task[None]] = set()
         async with FloClient(endpoints) as client:
             pacing = asyncio.create_task(self._pace(client, rate, calls))

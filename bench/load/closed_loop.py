@@ -1,8 +1,8 @@
 """A closed-loop load generator that needs little CPU compared to the servers.
 
-Requests are encoded before the measurement, and only the headers of answers are parsed. It keeps a
-fixed number of requests outstanding, spread evenly over its connections, and replaces each one when
-it is answered.
+Requests are encoded before the measurement, and only the headers of responses are parsed. It keeps
+a fixed number of requests outstanding, spread evenly over its connections, and replaces each one
+when it is answered.
 """
 
 import asyncio

@@ -61,7 +61,7 @@ PLAIN = ConnectOptions()
 
 
 class _AuthResponseReader(asyncio.Protocol):
-    """Reads the answer to a key."""
+    """Reads the response to a key."""
 
     def __init__(self) -> None:
         self.codec = ClientConnection()

@@ -1,6 +1,6 @@
 """Operations that take messages or records and acknowledge them, for little CPU.
 
-As for the peers, requests are encoded before the measurement. Of an answer, only the ids are cut
+As for the peers, requests are encoded before the measurement. Of a response, only the ids are cut
 out, and they are copied into the prepared acknowledgement.
 """
 
@@ -34,7 +34,7 @@ class ConsumeOperation(NamedTuple):
     ack: Callable[[bytes, int], Body]
     """An acknowledgement of so many, which ends with their ids."""
     ids: Callable[[bytes, int], list[bytes]]
-    """The ids in the answer at this offset, encoded as in an acknowledgement."""
+    """The ids in the response at this offset, encoded as in an acknowledgement."""
     is_together: bool = False
     """If true, an operation acknowledges what the last one took, while it takes the next."""
     in_batches: bool = False
@@ -51,7 +51,7 @@ def batch_sizes(outstanding: int) -> list[int]:
 
 
 def message_ids(data: bytes, at: int) -> list[bytes]:
-    """Of the answer to a dequeue; `flo.wire.queue.sdk` has the format."""
+    """Of the response to a dequeue; `flo.wire.queue.sdk` has the format."""
     ids: list[bytes] = []
     (count,) = _u32(data, at)
     at += 4
@@ -109,7 +109,7 @@ class ConsumerLoop:
         return self._take + self._ack
 
     def taken(self, data: bytes, at: int, now: float) -> bytes:
-        """Handles the answer to the take; returns the next requests."""
+        """Handles the response to the take; returns the next requests."""
         ids = self._taking.ids(data, at)
         if not ids:
             raise RanDryError
@@ -128,7 +128,7 @@ class ConsumerLoop:
         return self.answered(now)
 
     def answered(self, now: float) -> bytes:
-        """Ends the operation after its last answer, and begins the next."""
+        """Ends the operation after its last response, and begins the next."""
         self._missing -= 1
         if self._missing:
             return b""

@@ -115,55 +115,59 @@ def payload(size: int) -> bytes:
     return Random(1).randbytes(size)
 
 
-def mgets(ground: RequestParameters) -> Workload:
+def mgets(parameters: RequestParameters) -> Workload:
     """Mgets of random keys in several partitions."""
-    rng, keys = Random(1), _keys(ground.keys, ground.space)
-    wanted = (tuple(rng.choices(keys, k=MGET_KEYS)) for _ in range(min(_DRAWS, ground.keys)))
+    rng, keys = Random(1), _keys(parameters.keys, parameters.space)
+    wanted = (tuple(rng.choices(keys, k=MGET_KEYS)) for _ in range(min(_DRAWS, parameters.keys)))
     return Workload.of_any_partition(
-        ground.partitions, (KvMget(ground.space.namespace, each) for each in wanted)
+        parameters.partitions, (KvMget(parameters.space.namespace, each) for each in wanted)
     )
 
 
-def scans(ground: RequestParameters) -> Workload:
+def scans(parameters: RequestParameters) -> Workload:
     """Scans of keys and values, which are in all partitions."""
-    prefixes = dict.fromkeys(key[:-_DIGITS_OF_A_PAGE] for key in _keys(ground.keys, ground.space))
+    prefixes = dict.fromkeys(
+        key[:-_DIGITS_OF_A_PAGE] for key in _keys(parameters.keys, parameters.space)
+    )
     return Workload.of_any_partition(
-        ground.partitions, (KvScan(ground.space.namespace, prefix) for prefix in prefixes)
+        parameters.partitions, (KvScan(parameters.space.namespace, prefix) for prefix in prefixes)
     )
 
 
-def mixed(ground: RequestParameters) -> Workload:
+def mixed(parameters: RequestParameters) -> Workload:
     """Reads and writes with a zipfian distribution, so that few keys get most requests.
 
     It is drawn for all partitions together, so a partition with a popular key gets more requests.
     """
-    rng, namespace = Random(1), ground.space.namespace
-    value = payload(ground.value_bytes)
-    keys = _keys(ground.keys, ground.space)
+    rng, namespace = Random(1), parameters.space.namespace
+    value = payload(parameters.value_bytes)
+    keys = _keys(parameters.keys, parameters.space)
     rng.shuffle(keys)
     encode = functools.cache(_encode)
-    frames = _none(ground.partitions)
+    frames = _none(parameters.partitions)
     for number in itertools.islice(zipfian(rng, len(keys)), _DRAWS):
         key = keys[number]
         reads = rng.random() < READ_SHARE
         body = KvGet(namespace, key) if reads else KvPut(namespace, key, value)
-        frames[partition_of(namespace, key, ground.partitions)].append(encode(body))
+        frames[partition_of(namespace, key, parameters.partitions)].append(encode(body))
     return Workload(frames)
 
 
-def enqueues(ground: RequestParameters) -> Workload:
+def enqueues(parameters: RequestParameters) -> Workload:
     """One queue in each partition."""
-    item = payload(ground.value_bytes)
-    names = fresh_names(ground.partitions, ground.space)
-    return Workload.of_names(names, lambda name: [QueueEnqueue(ground.space.namespace, name, item)])
-
-
-def appends(ground: RequestParameters, streams: int | None = None) -> Workload:
-    """One stream in each partition, or only so many streams."""
-    item = StreamItem(payload(ground.value_bytes))
-    names = fresh_names(ground.partitions, ground.space)[:streams]
+    item = payload(parameters.value_bytes)
+    names = fresh_names(parameters.partitions, parameters.space)
     return Workload.of_names(
-        names, lambda name: [StreamAppend(ground.space.namespace, name, (item,))]
+        names, lambda name: [QueueEnqueue(parameters.space.namespace, name, item)]
+    )
+
+
+def appends(parameters: RequestParameters, streams: int | None = None) -> Workload:
+    """One stream in each partition, or only so many streams."""
+    item = StreamItem(payload(parameters.value_bytes))
+    names = fresh_names(parameters.partitions, parameters.space)[:streams]
+    return Workload.of_names(
+        names, lambda name: [StreamAppend(parameters.space.namespace, name, (item,))]
     )
 
 

@@ -24,7 +24,7 @@ from flo.wire.routing import partition_of
 from flo.wire.status import Refusal
 
 Dialogue: TypeAlias = Generator[tuple[Body, ...], tuple[Result, ...], None]
-"""One operation: it yields requests to send together, and receives their answers."""
+"""One operation: it yields requests to send together, and receives their responses."""
 
 _STOCK_BATCH, _STOCK_BATCH_BYTES, _STOCK_OUTSTANDING = 1_000, 256 << 10, 4
 _STOCK_BYTES = 8 << 20
@@ -159,7 +159,7 @@ class OperationLoop:
         self._dialogues = iter(())
 
     def go_on(self, place: int, result: Result | Refusal) -> tuple[Body, ...]:
-        """Handles one answer; returns the next requests after the last answer."""
+        """Handles one response; returns the next requests after the last response."""
         self._answers[place] = result
         if len(self._answers) < self._expected:
             return ()

@@ -138,7 +138,8 @@ class PacedLoad:
         }
 
     async def answered(self, operation: str) -> Record:
-        """Its outcomes, once all that was due until now has an answer. The load goes on meanwhile.
+        """Its outcomes, once all that was due until now has a response. The load continues
+        meanwhile.
 
         Raises ConnectionError if a node has closed a connection.
         """

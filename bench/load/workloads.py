@@ -84,18 +84,18 @@ class _SingleRequestOperation(NamedTuple):
     needs_keys: bool = False
 
 
-def _puts(ground: RequestParameters) -> Workload:
+def _puts(parameters: RequestParameters) -> Workload:
     return Workload.puts(
-        keys=ground.keys,
-        value_bytes=ground.value_bytes,
-        partitions=ground.partitions,
-        space=ground.space,
+        keys=parameters.keys,
+        value_bytes=parameters.value_bytes,
+        partitions=parameters.partitions,
+        space=parameters.space,
     )
 
 
-def _gets(ground: RequestParameters, *, stale: bool = False) -> Workload:
+def _gets(parameters: RequestParameters, *, stale: bool = False) -> Workload:
     return Workload.gets(
-        keys=ground.keys, partitions=ground.partitions, stale=stale, space=ground.space
+        keys=parameters.keys, partitions=parameters.partitions, stale=stale, space=parameters.space
     )
 
 
@@ -126,7 +126,7 @@ class WorkloadRunner:
         self._cluster = cluster
         self._stock = keys or min(KEYS, _KEYS_BYTES // value_bytes)
         self._tries = 1 if keys else _STOCK_TRIES
-        self._ground = RequestParameters(
+        self._parameters = RequestParameters(
             cluster.partitions, self._stock, value_bytes, cluster.space
         )
         self._operations = operations_in(cluster.space.namespace)
@@ -184,10 +184,10 @@ class WorkloadRunner:
             return frames.reads(await self._streams(limit), limit, self._cluster.space.namespace)
         framed = _FRAMED[operation]
         if framed.needs_keys and not self._has_keys:
-            puts, stage = _puts(self._ground), await self._stage()
+            puts, stage = _puts(self._parameters), await self._stage()
             await preload(stage.addresses, puts, stage.leaders, entrance=stage.entrance)
             self._has_keys = True
-        return framed.make(self._ground)
+        return framed.make(self._parameters)
 
     async def _streams(self, limit: int) -> StreamIds:
         """Fills a stream in each partition; returns ids from which `limit` records can be read."""

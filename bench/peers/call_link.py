@@ -98,7 +98,7 @@ class CallLink(Link):
             self.sample.errors += 1
 
     def _take_rare(self, kind: int, flags: int, stream: int, payload: bytes) -> int:
-        """Handles frames that are no answers; returns 1 if the frame ends a call."""
+        """Handles frames that are no responses; returns 1 if the frame ends a call."""
         if kind == http2.WINDOW_UPDATE:
             self._open(stream, http2.number_of(payload))
         elif kind == http2.PING and not flags & http2.ACK:

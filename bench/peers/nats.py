@@ -194,7 +194,7 @@ class NatsCluster:
 
 
 async def _asked(control: ControlLink, subject: str, body: object = None) -> dict[str, object]:
-    """Returns the first answer that is no error. Raises StartError."""
+    """Returns the first response that is no error. Raises StartError."""
     deadline = time.monotonic() + _START_S
     while True:
         answer: dict[str, object] = {"error": "no answer"}

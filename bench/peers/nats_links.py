@@ -225,7 +225,7 @@ class ControlLink(NatsLink):
         self._number = 0
 
     async def ask(self, subject: str, body: object = None) -> dict[str, object]:
-        """The answer. Raises TimeoutError after two seconds."""
+        """The response. Raises TimeoutError after two seconds."""
         self._number += 1
         self._waiting = asyncio.get_running_loop().create_future()
         text = b"" if body is None else json.dumps(body).encode()

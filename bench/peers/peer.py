@@ -84,7 +84,7 @@ class Peer:
 class PrefillEstimator:
     """Estimates how much data an operation needs for a whole window.
 
-    If the data runs out, the next try prepares more.
+    If the data runs out, the next attempt prepares more.
     """
 
     def __init__(self, rate_max: int) -> None:
@@ -96,7 +96,7 @@ class PrefillEstimator:
         self, operation: str, load: Load, once: Callable[[int], Awaitable[Sample]]
     ) -> Sample:
         """Calls `once` with an amount of data, and retries with more if it runs out. Raises
-        RanDryError after the last try."""
+        RanDryError after the last attempt."""
         key = operation, load.outstanding, load.value_bytes
         stock = _needed(load, self._rates.get(key, self._guess(load)))
         for _ in range(_TRIES - 1):

@@ -56,7 +56,7 @@ class Trial(NamedTuple):
     directory: Path | None = None
     settings: tuple[str, ...] = ()
     timeout_s: float = 1.0
-    """For the answer of a sentinel, and for the result of a Celery task."""
+    """For the response of a sentinel, and for the result of a Celery task."""
 
 
 class _Record(NamedTuple):
@@ -105,7 +105,7 @@ def _row_of(outcomes: list[Outcome]) -> Row:
 
 def run_trial(trial: Trial) -> dict[str, Outcome]:
     """Kills the node that is the clients' master, their first sentinel, and the leader of their
-    database. Raises RuntimeError if a client does not go on."""
+    database. Raises RuntimeError if a client does not continue."""
     # Not database 0, which the sentinel connections have selected: the key has no right there.
     home = homes(_PARTITIONS)
     database = max(at for at, each in enumerate(DATABASES) if home[each] == home[DATABASES[0]])

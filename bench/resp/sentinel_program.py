@@ -14,7 +14,7 @@ from typing import Any, TypeAlias
 
 Options: TypeAlias = dict[str, Any]
 Operation: TypeAlias = Callable[[int], bool]
-"""Gets a rising number, and returns whether the answers were right."""
+"""Gets a rising number, and returns whether the responses were right."""
 
 _PAUSE_S = 0.05
 

@@ -75,7 +75,7 @@ def notify_of_completions(client: FloClient, port: int) -> None:
 
 
 def _notify_through(gateways: type[Gateway], port: int) -> None:
-    """Wraps a private method, as the API has no hook for the answer to a report."""
+    """Wraps a private method, as the API has no hook for the response to a report."""
     write, notify = gateways.write, program.notifier(port)
 
     async def complete(gateway: Gateway, body: RunReport, slot: int) -> object:

@@ -114,6 +114,6 @@ class CompletionCounter:
 
     def save(self, stored: float | None = None) -> None:
         """Writes start and end of each unit, and the server's count of completed ones. That is not
-        needed if each ticket was the server's answer."""
+        needed if each ticket was the server's response."""
         stored = len(self._spans) if stored is None else stored
         Path(OUTCOME_FILE).write_text(json.dumps({"spans": self._spans, "stored": stored}))

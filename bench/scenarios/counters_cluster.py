@@ -2,7 +2,7 @@
 
 Log, Raft layer, state machine, turns and router are the real ones. Clock, network and disk are
 simulated, so that the same requests give the same counts on any machine. Time advances in rounds:
-in one round a message reaches another node, or an answer its client, and a sync completes.
+in one round a message reaches another node, or a response its client, and a sync completes.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from flo.wire.messages.core import Body
 
     Dialogue: TypeAlias = Generator[Body, Answer, None]
-    """One operation: it yields requests, and is sent their answers."""
+    """One operation: it yields requests, and is sent their responses."""
 
 NAMESPACE = b"bench"
 PAYLOAD = bytes(128)

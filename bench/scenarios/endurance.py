@@ -124,7 +124,7 @@ async def run_endurance(
 async def _load(
     cluster: MeasuredCluster, puts: Workload, outstanding: int, sample: Sample
 ) -> list[LoadConnection]:
-    """Uses one connection per partition, so that partitions do not delay each other's answers."""
+    """Uses one connection per partition, so that partitions do not delay each other's responses."""
     rng = Random(1)
     leaders = await leaders_of(cluster)
     connections: list[LoadConnection] = []

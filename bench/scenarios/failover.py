@@ -35,7 +35,7 @@ class _Writer:
         self._running = True
 
     def frames(self) -> Iterator[bytes]:
-        """Yields the next request after the previous answer."""
+        """Yields the next request after the previous response."""
         while self._running:
             yield self._frame
             if len(self.sample.latencies) > len(self.acknowledged):
@@ -98,7 +98,7 @@ async def _trial(
 
 
 def longest_gap_s(acknowledged: list[float], failed_at: float) -> float:
-    """The gap around the fault; the whole wait if writes did not go on."""
+    """The gap around the fault; the whole wait if writes did not continue."""
     after = [at for at in acknowledged if at > failed_at]
     before = [at for at in acknowledged if at <= failed_at]
     if not after or after[-1] <= failed_at + 0.5:

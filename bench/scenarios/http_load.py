@@ -1,4 +1,4 @@
-"""Puts and gets over HTTP: each connection sends a request, and waits for its answer."""
+"""Puts and gets over HTTP: each connection sends a request, and waits for its response."""
 
 import time
 from collections.abc import Generator, Iterator

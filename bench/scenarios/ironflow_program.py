@@ -32,8 +32,8 @@ async def _work(url: str, given: program.ProgramArguments) -> None:
             ticket = await ctx.step.run("echo", partial(step, ticket))
         return {"ticket": ticket}
 
-    seats = int(given.tuning["concurrency"])
-    worker = Worker(functions=[serve], server_url=url, max_concurrent_jobs=seats)
+    slots = int(given.tuning["concurrency"])
+    worker = Worker(functions=[serve], server_url=url, max_concurrent_jobs=slots)
     serving = asyncio.create_task(worker.start())
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, serving.cancel)
     while worker.state != "connected" and not serving.done():

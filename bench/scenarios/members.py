@@ -47,8 +47,8 @@ class LoadPlan:
     window_s: float = 5.0
     """Of the load alone: before, between and after the changes."""
     pause_s: float = 2.0
-    """For which a killed node is away; in a rolling restart, from one node's readiness to the stop
-    of the next."""
+    """For which a killed node is unreachable; in a rolling restart, from one node's readiness to
+    the stop of the next."""
 
 
 async def run_members(cluster: MeasuredCluster, plan: LoadPlan) -> Outcome:

@@ -37,7 +37,7 @@ class Schedule:
     retries: int | None = None
     """How many disturbed rounds may be repeated; None for half of all rounds."""
     count: int = 0
-    """A repetition goes on until each system has answered so many operations."""
+    """A repetition continues until each system has answered so many operations."""
 
     @property
     def rounds(self) -> int:
@@ -71,7 +71,7 @@ class Outcome:
 class InterleavedMeasurement:
     """Measures one row. The first system is ours.
 
-    Another system that raises one of `tolerated` drops out, and the rest go on.
+    Another system that raises one of `tolerated` drops out, and the rest continue.
     """
 
     def __init__(

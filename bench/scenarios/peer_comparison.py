@@ -26,7 +26,7 @@ _FAILURES = (OSError, RuntimeError, SubprocessError)
 _PREPARE_S = 300.0
 _PILOT_S = 0.4
 _STOCKS = (1, 2, 6)
-"""How much of the estimated data is prepared in each try of a row."""
+"""How much of the estimated data is prepared in each attempt of a row."""
 
 
 class Case(NamedTuple):

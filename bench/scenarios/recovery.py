@@ -85,7 +85,7 @@ class _Bench:
             await asyncio.sleep(plan.settle_s)
             await while_away()
             marks.append(time.perf_counter())
-            comeback = await start_and_watch(cluster, _VICTIM)
+            timings = await start_and_watch(cluster, _VICTIM)
             marks.append(time.perf_counter())
             await asyncio.sleep(plan.window_s)
             marks.append(time.perf_counter())
@@ -95,7 +95,7 @@ class _Bench:
             for place, window in enumerate(("before", "away", "back", "after"))
             for operation, sample in load.between(marks[place], marks[place + 1]).items()
         ]
-        row = _row(comeback)
+        row = _row(timings)
         print(f"{scenario:<9} {_sentence(row)}", flush=True)
         return {"scenario": scenario, **row, "windows": windows}
 
@@ -134,17 +134,17 @@ async def run_recovery(
     return [await bench.measure(scenario, SCENARIOS[scenario](bench)) for scenario in scenarios]
 
 
-def _row(comeback: RestartTimings) -> dict[str, object]:
+def _row(timings: RestartTimings) -> dict[str, object]:
     return {
-        "ready_s": round(comeback.ready_s, 2),
-        "level_s": round(comeback.level_s, 2),
-        "private_mib": round(comeback.memory.private),
-        "heap_mib": round(comeback.memory.heap),
-        "heap_most_mib": round(comeback.memory_most.heap),
-        "received_mb": round(comeback.received_mb, 1),
-        "written_mb": round(comeback.written_mb, 1),
-        "own_snapshots": comeback.own_snapshots,
-        "by_snapshot": comeback.by_snapshot,
+        "ready_s": round(timings.ready_s, 2),
+        "level_s": round(timings.level_s, 2),
+        "private_mib": round(timings.memory.private),
+        "heap_mib": round(timings.memory.heap),
+        "heap_most_mib": round(timings.memory_most.heap),
+        "received_mb": round(timings.received_mb, 1),
+        "written_mb": round(timings.written_mb, 1),
+        "own_snapshots": timings.own_snapshots,
+        "by_snapshot": timings.by_snapshot,
     }
 
 

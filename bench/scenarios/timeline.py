@@ -29,7 +29,7 @@ class Step(TypedDict):
     p99_ms: float
     max_ms: float
     gap_s: float
-    """The longest time without any answer."""
+    """The longest time without any response."""
     partition_gap_s: float
     """The longest time between two acknowledged puts of one partition."""
 

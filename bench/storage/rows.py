@@ -16,7 +16,8 @@ from flo.wire.messages.core import KvDelete
 _HOT_KEYS = 64
 _SMALL_KEYS, _SMALL_BYTES = 20_000, 128
 _AWAY_TARGET_FROM = 4
-"""The log keeps up to half of the state for a node that is away, so a small state is copied."""
+"""The log keeps up to half of the state for a node that is unreachable, so a small state is
+copied."""
 
 
 class _StartupCost(NamedTuple):

@@ -11,7 +11,13 @@ from cluster.config.node import NodeConfig
 from cluster.control.bootstrap_config import DEFAULT_PARTITION_COUNT, BootstrapParameters
 from cluster.control.data_directory import DataDirectory
 from cluster.control.directory_files import NewDirectory, is_founded, read_founding, read_standing
-from cluster.control.joining import REFUSED, WELCOME, JoinRequest, JoinResponse, welcome_of
+from cluster.control.joining import (
+    JOIN_RESPONSE,
+    REFUSED,
+    JoinRequest,
+    JoinResponse,
+    join_response_of,
+)
 from cluster.control.placement import effective_replication
 from cluster.errors import NodeRemovedError, StartError, removed_message
 from cluster.levels import MEMBERS, NEWEST, release_of
@@ -49,11 +55,11 @@ async def join(config: NodeConfig) -> None:
     await check_address_free(config.peer_listen, "--peer-listen")
     try:
         with closing(NewDirectory(config.data_dir)) as directory:
-            welcome = await _JoinClient(config, directory.incarnation).until_answered()
-            directory.complete(welcome)
+            join_response = await _JoinClient(config, directory.incarnation).until_answered()
+            directory.complete(join_response)
     except DataDirectoryError as error:
         raise StartError(str(error)) from error
-    logger.info("this node has joined the cluster as node %d", welcome.node_id)
+    logger.info("this node has joined the cluster as node %d", join_response.node_id)
 
 
 def open_directory(config: NodeConfig) -> tuple[NodeConfig, DataDirectory]:
@@ -92,7 +98,7 @@ def _with_own_share(config: NodeConfig) -> NodeConfig:
 
 def settled(config: NodeConfig) -> tuple[NodeConfig, bool]:
     """`config` with what its data directory knows better, and whether it is that of a founder,
-    which repeats the founding parameters. Raises DataDirectoryError."""
+    which repeats the bootstrap parameters. Raises DataDirectoryError."""
     standing = read_standing(config.data_dir)
     if standing is None:
         if config.join:
@@ -194,7 +200,7 @@ class _JoinClient:
             pause_s = min(2 * pause_s, _PAUSE_MAX_S)
 
     async def _ask(self, address: Address) -> JoinResponse | str:
-        """The answer, or why there is none yet. Raises StartError."""
+        """The response, or why there is none yet. Raises StartError."""
         hang_ups, self._hang_ups[address] = self._hang_ups[address], 0
         visit = OutgoingJoin(self._identity, self._secret, self._question, hang_ups)
         try:
@@ -212,7 +218,7 @@ class _JoinClient:
             text = str(answer[1]) if len(answer) > 1 else ""
             if answer[0] == REFUSED:
                 raise StartError(f"cannot join {address}: {text}")
-            return welcome_of(text) if answer[0] == WELCOME else text
+            return join_response_of(text) if answer[0] == JOIN_RESPONSE else text
         if visit.link.established:
             return "the peer closed the connection without a response"
         problem = self._problem(visit, address)

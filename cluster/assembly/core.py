@@ -74,7 +74,7 @@ logger = logging.getLogger("flo.node")
 
 TICK_S = 0.02
 IDLE_TICK_S = 0.08
-"""Interval while no partition needs ticks: short enough for pulses."""
+"""Interval while no partition needs ticks: short enough for node heartbeats."""
 _OPEN_AGAIN_S = 5.0
 
 
@@ -114,7 +114,7 @@ class NodeAssembly:
             data,
             devices,
             limits=config.limits,
-            pulses=handler.pulses,
+            node_heartbeats=handler.node_heartbeats,
             group_config=group_config.with_timeout(config.election_timeout_s),
             transfer_config=transfer_config,
         )
@@ -132,10 +132,10 @@ class NodeAssembly:
         self._route(self._serve(), keyring or Keyring())
         self.members.serve(self.router)
         self.backups = Backups(topology, data, devices, self)
-        calls, pulses = self.backups.calls, handler.pulses
-        self.repairs = Repairs(topology, self, calls, pulses, config.data_dir)
+        calls, node_heartbeats = self.backups.calls, handler.node_heartbeats
+        self.repairs = Repairs(topology, self, calls, node_heartbeats, config.data_dir)
         participant = Participant(self.groups, calls, self.repairs, devices)
-        self.comparisons = Comparisons(topology, self, calls, participant, pulses)
+        self.comparisons = Comparisons(topology, self, calls, participant, node_heartbeats)
         self.reclaiming = SpaceReclaimer(
             self.partitions,
             self.compaction,
@@ -160,9 +160,9 @@ class NodeAssembly:
         )
         self._assemble_upkeep()
         self._ticking = Ticker(
-            self.groups, self._handler.pulses, self.turns, devices.network, clock
+            self.groups, self._handler.node_heartbeats, self.turns, devices.network, clock
         )
-        self.lull = IdleDetector(clock)
+        self.idle_detector = IdleDetector(clock)
         self.usage = ClusterUsage(self._topology.partition_count)
         self.metering = UsageScanScheduler(self.partitions, clock)
         self.storing = StoreScheduler(self.groups, clock)
@@ -240,10 +240,10 @@ class NodeAssembly:
             request_timeout_ms=config.request_timeout_ms,
             request_turn=self.request_turn,
         )
-        self.dispatcher.overtime.on_sign = self._handler.pulses.expect_pauses
+        self.dispatcher.deadline_extension.on_sign = self._handler.node_heartbeats.expect_pauses
         admission.large_redis.level = self._highest_level
         admission.large_redis.memory_bytes = config.limits.memory_bytes_max * config.member_count
-        self.postman = OutboxRelay(
+        self.outbox_relay = OutboxRelay(
             self.partitions, self.dispatcher, devices.clock, config.limits.batch_bytes_max
         )
         calls = self._handler.calls
@@ -330,7 +330,7 @@ class NodeAssembly:
     def _add(self, number: int) -> Partition:
         partition = self.groups[number] = self._maker.make(number)
         partition.replica.progress.on_step = self._ticking.keep_alive
-        partition.replica.on_part = self._handler.pulses.expect_pauses
+        partition.replica.on_part = self._handler.node_heartbeats.expect_pauses
         if number != CONTROL:
             self.partitions[number] = partition
             partition.space.budget = self.disk_budget
@@ -374,7 +374,7 @@ class NodeAssembly:
         partition.refuse_new = self.upgrade.refuse_new
         partition.on_snapshot = self.compaction.snapshot_received
         if partition.partition_id != CONTROL:
-            look = partial(self.postman.look_at, partition.partition_id)
+            look = partial(self.outbox_relay.look_at, partition.partition_id)
             partition.waiting.watchers[POSTED] = look
             Notifications(self._handler.broadcast, self._config.redis_databases).connect(partition)
         if self._devices.call_later is not None:
@@ -383,10 +383,10 @@ class NodeAssembly:
     def _leader_changed(self, partition: int, leader: NodeId) -> None:
         if leader == self._config.node_id:
             self.upgrade.look_at(self.groups[partition])
-            self.members.steering.hurry()
+            self.members.reconfiguration.hurry()
         self.dispatcher.leader_changed(partition, leader)
         if partition != CONTROL:
-            self.postman.look_at(partition)
+            self.outbox_relay.look_at(partition)
 
     # --- ReplicaHost, for compaction ---
 
@@ -452,7 +452,7 @@ class NodeAssembly:
     @property
     def waiting_bytes(self) -> int:
         """Of the commands that leaders here have admitted, and not yet applied."""
-        return self._maker.commands_room.taken + self._maker.commands_room.large_taken
+        return self._maker.commands_budget.taken + self._maker.commands_budget.large_taken
 
     def request_turn(self, partition: int) -> None:
         """Notes that a partition has work; a turn runs before the event loop polls again."""
@@ -468,7 +468,7 @@ class NodeAssembly:
 
     def tick(self) -> None:
         """Runs timers; call it every `TICK_S`, or `IDLE_TICK_S` while idle."""
-        self._ticking.pulse()
+        self._ticking.node_heartbeat()
         self._handler.inbox.tick()
         self.election_log.tick()
         if self._pauses.noticed():
@@ -478,9 +478,9 @@ class NodeAssembly:
         if self.access is not None:
             self.access.tick()
         self._ticking.tick()
-        self.dispatcher.note_silent(self._handler.pulses.silent())
+        self.dispatcher.note_silent(self._handler.node_heartbeats.silent())
         self.dispatcher.tick()
-        self.postman.tick()
+        self.outbox_relay.tick()
         self.backups.tick()
         self.comparisons.tick()
         self.leadership.tick(disk_is_stuck=self.turns.disk_is_stuck)
@@ -490,8 +490,8 @@ class NodeAssembly:
             self.upgrade.tick()
             has_work = self.compaction.has_work or self.storing.is_behind
             has_work = has_work or bool(self.reclaiming.left) or self.repairs.has_work
-            self.lull.tick(self.turns.count, has_work=has_work or self.metering.has_work)
-            if not self.lull.spares_tick:
+            self.idle_detector.tick(self.turns.count, has_work=has_work or self.metering.has_work)
+            if not self.idle_detector.spares_tick:
                 self.storing.tick()
                 self.metering.tick()
                 self._usage_reports.tick()
@@ -500,7 +500,7 @@ class NodeAssembly:
                 self.compaction.tick()
                 self.repairs.tick()
             if self.reserve is not None:
-                self.reserve.tick(is_idle=self.lull.spares_tick)
+                self.reserve.tick(is_idle=self.idle_detector.spares_tick)
         except Exception as error:
             # After a failed sync or a bug, the content of the store is uncertain.
             self._on_failure(error)

@@ -31,7 +31,7 @@ logger = logging.getLogger("flo.members")
 
 
 class Members:
-    """Without an `audit` the node has no control partition, and the founding plan stays."""
+    """Without an `audit` the node has no control partition, and the bootstrap plan stays."""
 
     def __init__(
         self,
@@ -53,17 +53,17 @@ class Members:
         self._on_failure = on_failure
         self._has_ended = False
         self.hosting = ReplicaManager(topology, data, devices, parts, has_control=audit is not None)
-        self.steering = ReplicaReconfiguration(
+        self.reconfiguration = ReplicaReconfiguration(
             topology,
             parts.groups,
             devices.clock,
-            handler.pulses,
+            handler.node_heartbeats,
             request_turn=parts.request_turn,
             hand_over=parts.leadership.move,
             on_committed=handler.configurations.tell,
         )
         self.registry: Registry | None = None
-        self._steward: MembershipReconciler | None = None
+        self._reconciler: MembershipReconciler | None = None
         if audit is not None:
             self.registry = Registry(
                 topology,
@@ -74,7 +74,7 @@ class Members:
                 audit=audit,
                 open_control=parts.want_control,
             )
-            self._steward = MembershipReconciler(
+            self._reconciler = MembershipReconciler(
                 topology, parts.groups, self.registry, zone, machine
             )
         handler.configurations.network = devices.network
@@ -100,9 +100,9 @@ class Members:
 
     def tick(self) -> None:
         """Raises WalFailed."""
-        if self._steward is not None:
-            self._steward.tick(self._clock.monotonic())
-        self.steering.tick()
+        if self._reconciler is not None:
+            self._reconciler.tick(self._clock.monotonic())
+        self.reconfiguration.tick()
         self.hosting.tick()
 
     def _adopted(self) -> None:
@@ -116,7 +116,7 @@ class Members:
                 error,
             )
         self._follow()
-        self.steering.hurry()
+        self.reconfiguration.hurry()
         if document.is_removed(self._topology.node_id):
             self._end_removed()
 
@@ -143,7 +143,7 @@ class Members:
             return True
         if len(self._directory.founding.zones) > 1:
             return False
-        # It leads all its partitions alone, and would go on answering for the real cluster.
+        # It leads all its partitions alone, and would continue answering for the real cluster.
         self._on_failure(
             NodeFailedError(
                 f"this node has bootstrapped a new cluster in {self._directory.path}, but node "

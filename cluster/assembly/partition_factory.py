@@ -33,7 +33,7 @@ class PartitionFactory:
         devices: NodeEnvironment,
         *,
         limits: Limits,
-        pulses: NodeHeartbeats,
+        node_heartbeats: NodeHeartbeats,
         group_config: GroupConfig,
         transfer_config: TransferConfig | None,
     ) -> None:
@@ -41,11 +41,11 @@ class PartitionFactory:
         self._data = data
         self._devices = devices
         self._limits = limits
-        self._pulses = pulses
+        self._node_heartbeats = node_heartbeats
         self._group_config = group_config
         self._transfer_config = transfer_config
         self._transaction_budget = Budget()
-        self.commands_room = ByteBudget(limits.calls_bytes_max)
+        self.commands_budget = ByteBudget(limits.calls_bytes_max)
         self.memory = MemoryBudget(limits.answers_bytes_max)
         self.election_log = ElectionLog(devices.clock)
 
@@ -68,10 +68,10 @@ class PartitionFactory:
             # Raft draws a timeout with every message, so avoid a system call for each.
             rng=Random(devices.rng.getrandbits(64)),
             applied_index=replica.applied_index if damage is None else log.base_index,
-            has_room=devices.network.has_room,
+            has_capacity=devices.network.has_capacity,
             configuration=replica.configuration,
             note_level=data.can_note_level,
-            pulses=self._pulses,
+            node_heartbeats=self._node_heartbeats,
             election_log=self.election_log,
         )
         partition = Partition(
@@ -82,9 +82,9 @@ class PartitionFactory:
             snapshots=data.snapshots[number],
             clock=devices.clock,
             limits=self._limits,
-            has_room=devices.network.has_room,
+            has_capacity=devices.network.has_capacity,
             transfer_config=self._transfer_config,
-            room=self.commands_room,
+            room=self.commands_budget,
             transaction_budget=self._transaction_budget,
             memory=self.memory,
         )

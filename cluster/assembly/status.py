@@ -333,7 +333,7 @@ class NodeDescription:
         partition = self._partitions[number]
         group = partition.group
         time_ahead = self._clocks.ahead.get(number)
-        # A new copy knows only the founding configuration, and no leader.
+        # A new copy knows only the bootstrap configuration, and no leader.
         own, committed = group.members.current, self._topology.configurations[number]
         newest = own if own.is_after(committed) else committed
         copied_bytes, copy_bytes = partition.transfer.received

@@ -1,4 +1,5 @@
-"""Computes the digest of a state as it was at a cut, in short steps between other work."""
+"""Computes the digest of a state as it was at a restore point, in short steps between other
+work."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ _KEY: Final = b"backup"
 
 class LastRestorePoint(NamedTuple):
     at_ms: int = 0
-    """The time of the last cut that a backup has stored; 0 for none."""
+    """The time of the last restore point that a backup has stored; 0 for none."""
     every_ms: int = 0
     """After how long the next one is expected; 0 for never."""
 

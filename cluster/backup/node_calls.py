@@ -44,7 +44,7 @@ def no_replica(node: NodeId, partition: int) -> Refusal:
 
 
 class _NodeCall(Call):
-    """Trusts nothing in an answer. `fields` are the shapes of those after the 0 of a success; a
+    """Trusts nothing in a response. `fields` are the shapes of those after the 0 of a success; a
     later release may append more."""
 
     fields: tuple[Shape, ...] = ()

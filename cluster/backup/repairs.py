@@ -161,7 +161,7 @@ class Repairs:
         topology: Topology,
         parts: BackupDependencies,
         calls: NodeCalls,
-        pulses: NodeHeartbeats,
+        node_heartbeats: NodeHeartbeats,
         data_dir: Path,
     ) -> None:
         self._topology = topology
@@ -169,7 +169,7 @@ class Repairs:
         self._compaction = parts.compaction
         self._request_turn = parts.request_turn
         self._calls = calls
-        self._pulses = pulses
+        self._node_heartbeats = node_heartbeats
         self._data_dir = data_dir
         self._download: _Download | None = None
         self._attempts: dict[int, _Attempts] = {}
@@ -282,13 +282,13 @@ class Repairs:
         """Those that are alive, the leader first. A state has only committed entries, so its
         replica needs neither a leader nor a majority."""
         nodes, rejected = self._peers(number), self._rejected.get(number)
-        alive = [node for node in nodes if self._pulses.is_alive(node)]
+        alive = [node for node in nodes if self._node_heartbeats.is_alive(node)]
         if rejected is not None:
             agreed = [node for node in alive if node in rejected.sources]
             # A differing state waits for them, unless they have all left the partition.
             if agreed or (rejected.differs and not set(nodes).isdisjoint(rejected.sources)):
                 alive = agreed
-        return sorted(alive, key=lambda node: number not in self._pulses.peers[node].leads)
+        return sorted(alive, key=lambda node: number not in self._node_heartbeats.peers[node].leads)
 
     def _begin(self, number: int, partition: Partition) -> None:
         now, attempts = self._calls.now(), self._attempts.get(number)

@@ -1,4 +1,5 @@
-"""The part of the node that was asked for a cut: it finds the leaders, all hold, all append."""
+"""The part of the node that was asked for a restore point: it finds the leaders, all hold, all
+append."""
 
 from __future__ import annotations
 
@@ -23,7 +24,7 @@ _SURVEY_S: Final = 1.0
 
 
 class RestorePointAttempt:
-    """One try. `replicas` has the nodes of each partition; `done` is called once.
+    """One attempt. `replicas` has the nodes of each partition; `done` is called once.
 
     Without `has_control` it leaves the control partition out, and makes sure that there is none.
     """
@@ -53,8 +54,8 @@ class RestorePointAttempt:
         self._marks: list[RestorePointEntry] = []
 
     def begin(self) -> None:
-        """Nobody holds before every partition has a leader that answers: a try that cannot succeed
-        must not delay writes."""
+        """Nobody holds before every partition has a leader that answers: an attempt that cannot
+        succeed must not delay writes."""
         # The lowest of each node, which may not have its replica of the control partition yet.
         numbers = sorted(self._wanted, reverse=True)
         held = {node: number for number in numbers for node in self._replicas[number]}

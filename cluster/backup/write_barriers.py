@@ -1,4 +1,5 @@
-"""A leader's part in a cut: it holds its partitions, and appends the cut's entry to each."""
+"""A leader's part in a restore point: it holds its partitions, and appends the restore point's
+entry to each."""
 
 from __future__ import annotations
 
@@ -33,7 +34,7 @@ RELEASE: Final = 0x1F0A3
 HOLD_S: Final = 0.15
 """With the commit that follows, a write waits less than 200 ms where nodes are near."""
 COMMIT_S: Final = 3.0
-"""How long the entries of a cut may take to be committed, beyond the usual time."""
+"""How long the entries of a restore point may take to be committed, beyond the usual time."""
 _REST_FACTOR: Final = 2
 """After a hold, writes have so many times its duration before the next one."""
 
@@ -71,7 +72,7 @@ class _AppendedMarkers(NamedTuple):
 
 
 class WriteBarriers:
-    """A node holds for one cut at a time. Call `tick` often."""
+    """A node holds for one restore point at a time. Call `tick` often."""
 
     def __init__(
         self,
@@ -206,7 +207,9 @@ def _objection(number: int, partition: Partition | None) -> Result | None:
     if partition.disk_full:
         node = partition.group.config.node_id
         return refused(Reason.WRITES_STOPPED, f"the disk of node {node} is full: free space there")
-    if partition.repeats_scripts:  # Or one that outlasts the time between two cuts would never end.
+    if (
+        partition.repeats_scripts
+    ):  # Or one that outlasts the time between two restore points would never end.
         return refused(Reason.SHARD_BUSY, f"partition {number} is running a long script")
     return None
 

@@ -57,7 +57,7 @@ class Comparisons:
         parts: BackupDependencies,
         calls: NodeCalls,
         participant: Participant,
-        pulses: NodeHeartbeats,
+        node_heartbeats: NodeHeartbeats,
     ) -> None:
         self.participant = participant
         self.stop = participant.stop
@@ -66,7 +66,7 @@ class Comparisons:
         self._dispatcher = parts.dispatcher
         self._compaction = parts.compaction
         self._calls = calls
-        self._pulses = pulses
+        self._node_heartbeats = node_heartbeats
         self._jobs: dict[int, _Job] = {}
         self._first_at = calls.now() + FIRST_S
         self._look_at = 0.0
@@ -129,7 +129,7 @@ class Comparisons:
         nodes = self._topology.configurations[number].nodes
         if len(nodes) == 1:
             return nodes[0]
-        peers = self._pulses.peers.items()
+        peers = self._node_heartbeats.peers.items()
         claims = [(peer.leads[number], node) for node, peer in peers if number in peer.leads]
         return max(claims)[1] if claims else self._dispatcher.leader_of(number)
 

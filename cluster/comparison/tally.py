@@ -34,8 +34,8 @@ class DigestTally:
         self._others: dict[NodeId, ReplicaResult] = {}
 
     def count(self, digests: Mapping[NodeId, RangeDigest]) -> RangeDigest | None:
-        """Takes a range's digest of each agreeing replica. The group with the most voters goes on;
-        returns its digest, or None if no replica is left."""
+        """Takes a range's digest of each agreeing replica. The group with the most voters
+        continues; returns its digest, or None if no replica is left."""
         groups: dict[RangeDigest, list[NodeId]] = {}
         for node in self.agreeing:
             digest = digests[node]

@@ -31,7 +31,7 @@ def admit(
     directory: DataDirectory, identity: Identity, document: MembershipDocument | None = None
 ) -> PeerRefusal | None:
     """Checks a peer, and records a founder's identity, synced, when it is seen for the first time.
-    A node that `document` does not know yet may have joined while this one was away.
+    A node that `document` does not know yet may have joined while this one was unreachable.
 
     For PeerHandler.verify: does not raise. When on_connected follows, the peer has accepted us in
     the same way, and the caller must call `directory.record_met` for a founder.
@@ -77,7 +77,7 @@ def admit(
 def _remember(directory: DataDirectory, identity: Identity) -> PeerRefusal | None:
     node_id, own_id = identity.node_id, directory.node_id
     if (identity.is_new or identity.is_untried) and not directory.is_founder:
-        # This node cannot know the first incarnation, but the founding is long over.
+        # This node cannot know the first incarnation, but the bootstrap is long over.
         message = (
             f"node {node_id} has an empty data directory, but the cluster is already bootstrapped"
         )

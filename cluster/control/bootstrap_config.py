@@ -1,4 +1,4 @@
-"""The founding configuration of a cluster, derived from the parameters that each node starts
+"""The bootstrap configuration of a cluster, derived from the parameters that each node starts
 with."""
 
 from collections.abc import Mapping
@@ -33,7 +33,7 @@ class BootstrapParameters:
 
     @property
     def zones(self) -> dict[int, str]:
-        """Zone of every founding node, by node id."""
+        """Zone of every bootstrap node, by node id."""
         return {member.node_id: member.zone for member in self.members}
 
 
@@ -44,7 +44,7 @@ class BootstrapConfig:
     cluster_id: str
     cluster_name: str
     zones: Mapping[int, str]
-    """Zone of every founding node, by node id."""
+    """Zone of every bootstrap node, by node id."""
     replication: int
     partition_count: int
     replicas: tuple[tuple[int, ...], ...]

@@ -2,7 +2,7 @@
 
 Two files, each replaced as a whole (`cluster/storage/sealed_files.py`):
 
-- `founding.json`: this node's id and incarnation, the founding configuration, and the level that a
+- `founding.json`: this node's id and incarnation, the bootstrap configuration, and the level that a
   program must know to open the directory (`cluster/levels.py`);
 - `peers.json`: the incarnation first seen of every other node, and whether it accepted ours.
 
@@ -45,7 +45,7 @@ from cluster.control.directory_files import (
     founding_of,
     lock_directory,
     read_founding_file,
-    read_holdings,
+    read_local_replicas,
     read_members,
     unlock_directory,
     write_founding,
@@ -231,8 +231,8 @@ class DataDirectory:
     ) -> None:
         """Records the incarnation of a node; synced when this returns.
 
-        Only the first incarnation, or one of a higher generation, may hold the founding replicas of
-        the node. Raises IncarnationMismatch for another one, and DataDirectoryError when the
+        Only the first incarnation, or one of a higher generation, may hold the bootstrap replicas
+        of the node. Raises IncarnationMismatch for another one, and DataDirectoryError when the
         record cannot be stored. Unless the node `is_unsure`, it confirms the id of the cluster.
         `level` is the newest that its program knows.
         """
@@ -287,7 +287,7 @@ class DataDirectory:
                 self._hold(self.held._replace(numbers=numbers))
 
     def succeed(self) -> None:
-        """Gives up all founding replicas, and forgets the peers: one that has accepted this
+        """Gives up all bootstrap replicas, and forgets the peers: one that has accepted this
         directory as a founder may be emptied too. Raises DataDirectoryError."""
         with self._held_lock:
             if self._peers:
@@ -375,14 +375,14 @@ class DataDirectory:
             check_founding(self.founding, parameters, self.path)
         self.generation = cast("int", content["generation"])
         self._peers = cast("dict[str, _PeerRecord]", read_sealed(self.path / PEERS_FILE))
-        self.held = read_holdings(self.path, content)
+        self.held = read_local_replicas(self.path, content)
         self._has_holdings = content.get("has_holdings") is True
         if not self.is_founder and not (self.path / local_replicas.FILE).exists():
             self._hold(self.held)
         self.document = read_members(self.path)
 
     def _hold(self, held: local_replicas.LocalReplicas) -> None:
-        # Earlier programs would take every replica for a founding one.
+        # Earlier programs would take every replica for a bootstrap one.
         self.note_level(MEMBERS)
         self._write(local_replicas.FILE, held.to_json())
         self.held = held

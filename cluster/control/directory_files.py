@@ -61,7 +61,7 @@ class Owner(NamedTuple):
     generation: int
     founding: BootstrapConfig
     has_holdings: bool = False
-    """Whether `replicas.json` exists; without it, the directory would pass for a founding one."""
+    """Whether `replicas.json` exists; without it, the directory would pass for a bootstrap one."""
     bootstrap_level: int = 0
 
 
@@ -93,7 +93,7 @@ class NewDirectory:
             self.close()
             raise
 
-    def complete(self, welcome: JoinResponse) -> None:
+    def complete(self, join_response: JoinResponse) -> None:
         """Makes it a data directory without replicas; `founding.json` is the last file."""
         path, fsync = self._path, self._fsync
         write_sealed(path / PEERS_FILE, {}, fsync)
@@ -102,9 +102,11 @@ class NewDirectory:
             local_replicas.LocalReplicas({}, is_founder=False).to_json(),
             fsync,
         )
-        write_sealed(path / MEMBERS_FILE, welcome.document.to_json(), fsync)
-        store_keys(path, welcome.keys)
-        owner = Owner(welcome.node_id, self.incarnation, 0, welcome.founding, has_holdings=True)
+        write_sealed(path / MEMBERS_FILE, join_response.document.to_json(), fsync)
+        store_keys(path, join_response.keys)
+        owner = Owner(
+            join_response.node_id, self.incarnation, 0, join_response.founding, has_holdings=True
+        )
         write_founding(path, owner, MEMBERS, fsync)
         with suppress(OSError):  # Nobody reads it any more.
             (path / _JOINING_FILE).unlink()
@@ -118,7 +120,7 @@ def is_founded(directory: Path) -> bool:
 
 
 def read_founding(directory: Path) -> BootstrapConfig | None:
-    """The founding configuration in a data directory; None without one. Raises
+    """The bootstrap configuration in a data directory; None without one. Raises
     DataDirectoryError."""
     path = directory / FOUNDING_FILE
     return founding_of(read_founding_file(path)) if path.exists() else None
@@ -137,7 +139,7 @@ def read_standing(directory: Path) -> DirectoryState | None:
         return None
     content = read_founding_file(directory / FOUNDING_FILE)
     node_id, founding = cast("int", content["node_id"]), founding_of(content)
-    is_founder = read_holdings(directory, content).is_founder
+    is_founder = read_local_replicas(directory, content).is_founder
     return DirectoryState(node_id, founding, is_founder, read_members(directory))
 
 
@@ -145,7 +147,7 @@ def is_removed(directory: Path) -> bool:
     """Whether a directory says that its node was removed; false if it cannot be read."""
     try:
         content = read_founding_file(directory / FOUNDING_FILE)
-        if read_holdings(directory, content).is_removed:
+        if read_local_replicas(directory, content).is_removed:
             return True
         document = read_members(directory)
     except DataDirectoryError:
@@ -153,7 +155,9 @@ def is_removed(directory: Path) -> bool:
     return document is not None and document.is_removed(cast("int", content["node_id"]))
 
 
-def read_holdings(directory: Path, content: Mapping[str, object]) -> local_replicas.LocalReplicas:
+def read_local_replicas(
+    directory: Path, content: Mapping[str, object]
+) -> local_replicas.LocalReplicas:
     """`content` is that of `founding.json`. Raises DataDirectoryError."""
     if content.get("has_holdings") or (directory / local_replicas.FILE).exists():
         return local_replicas.load(directory)

@@ -1,7 +1,7 @@
 """The document of members: what a cluster should look like.
 
 It is one row of the control partition, `members`, so a change is one commit that expects its
-version. Until the first change there is no row, and the founding configuration stands for it.
+version. Until the first change there is no row, and the bootstrap configuration stands for it.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class NodeRecord(NamedTuple):
     address: str = ""
     """Where other nodes reach it; empty if only their settings tell."""
     incarnation: str = ""
-    """Of the data directory that has joined; empty for a founding node."""
+    """Of the data directory that has joined; empty for a bootstrap node."""
     machine: str = ""
     """The same for nodes that fail together, which also have the same zone; empty for a node that
     is a machine of its own."""
@@ -140,7 +140,7 @@ def decode_document(value: bytes) -> MembershipDocument:
 
 
 def founding_document(founding: BootstrapConfig) -> MembershipDocument:
-    """The document before the first change: all founding replicas vote."""
+    """The document before the first change: all bootstrap replicas vote."""
     nodes = {node: NodeRecord(zone=zone) for node, zone in sorted(founding.zones.items())}
     plan = {at: Placement(each, len(each)) for at, each in enumerate(founding.replicas)}
     plan[CONTROL] = Placement(tuple(nodes), len(nodes))

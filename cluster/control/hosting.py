@@ -86,7 +86,7 @@ class ReplicaManager:
         self._look_at = 0.0
 
     def succeed(self) -> bool:
-        """Gives up the founding replicas, as this directory turns out to replace a lost one.
+        """Gives up the bootstrap replicas, as this directory turns out to replace a lost one.
 
         False if they have been in use: then they may hold the only copy of something.
         """
@@ -201,7 +201,7 @@ class ReplicaManager:
             self._host.begin_replica(number)
             self._copies[number] = (0, 0), self._devices.clock.monotonic()
         elif self.failure and number in self._data.replicas:
-            # The plan may change before the next try, and nothing else would close it.
+            # The plan may change before the next attempt, and nothing else would close it.
             self._run(number, self._data.detach_replica(number))
 
     def _failed(self, number: int, error: Exception) -> None:

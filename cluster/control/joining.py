@@ -14,9 +14,9 @@ from cluster.gate.grants import KeyTable, table_of_json
 from cluster.util.addresses import NODE_ID_MAX, Address, check_machine, check_zone, parse_address
 
 JOIN: Final = 1
-WELCOME: Final = 2
+JOIN_RESPONSE: Final = 2
 WAIT: Final = 3
-"""The same question may get another answer later, or from another node."""
+"""The same question may get another response later, or from another node."""
 REFUSED: Final = 4
 
 
@@ -35,7 +35,7 @@ class JoinRequest(NamedTuple):
         return [JOIN, self.node_id, str(self.address), self.zone, *on_machine]
 
 
-def applicant_of(message: list[object]) -> JoinRequest:
+def join_request_of(message: list[object]) -> JoinRequest:
     """Raises ValueError."""
     match message:
         case [int(kind), int(node_id), str(address), str(zone), *_] if kind == JOIN:
@@ -48,13 +48,13 @@ def applicant_of(message: list[object]) -> JoinRequest:
             raise ValueError("a node that is not a cluster member can only send a join request")
 
 
-def _on_machine(applicant: JoinRequest, rest: list[object]) -> JoinRequest:
+def _on_machine(join_request: JoinRequest, rest: list[object]) -> JoinRequest:
     match rest:
         case [str(machine), int(member), int(count), *_] if machine:
             check_machine(machine)
-            return applicant._replace(machine=machine, member=member, member_count=count)
+            return join_request._replace(machine=machine, member=member, member_count=count)
         case _:
-            return applicant
+            return join_request
 
 
 class JoinResponse(NamedTuple):
@@ -73,10 +73,10 @@ class JoinResponse(NamedTuple):
             "document": self.document.to_json(),
             "keys": self.keys.to_json(),
         }
-        return [WELCOME, json.dumps(content)]
+        return [JOIN_RESPONSE, json.dumps(content)]
 
 
-def welcome_of(text: str) -> JoinResponse:
+def join_response_of(text: str) -> JoinResponse:
     content = json.loads(text)
     return JoinResponse(
         content["node_id"],

@@ -1,6 +1,6 @@
 """The replicas that a data directory holds, and their ids: the content of `replicas.json`.
 
-A directory without that file holds the founding replicas of its node.
+A directory without that file holds the bootstrap replicas of its node.
 """
 
 from __future__ import annotations

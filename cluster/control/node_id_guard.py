@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class NodeIdGuard:
-    """`wait_s`: how long a node must have been away before another directory gets its id."""
+    """`wait_s`: how long a node must have been unreachable before another directory gets its id."""
 
     def __init__(self, clock: Clock, wait_s: float) -> None:
         self._clock = clock

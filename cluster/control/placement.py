@@ -1,4 +1,4 @@
-"""Assigns partitions to nodes, depending only on the founding configuration.
+"""Assigns partitions to nodes, depending only on the bootstrap configuration.
 
 Rules, in order of priority: the replicas of a partition are in different zones, as far as there are
 enough; all nodes hold about the same number of replicas; all nodes are the first replica, and so

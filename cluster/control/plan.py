@@ -1,8 +1,8 @@
 """The plan: which nodes should hold each partition, computed from the present one.
 
 Rules, in order of priority: the replicas of a partition are on different machines, and spread over
-the zones as evenly as the zones allow; nodes that are away get nothing new; all machines hold
-equally many replicas, and have the preferred leader equally often; so do the members of each
+the zones as evenly as the zones allow; nodes that are unreachable get nothing new; all machines
+hold equally many replicas, and have the preferred leader equally often; so do the members of each
 machine; whatever can stay as it is, stays.
 
 Replicas, voters and leaders are chosen as if each machine were one node. Then `machines.py` gives
@@ -32,7 +32,7 @@ def planned(document: MembershipDocument, away: Collection[int] = ()) -> Members
     present = [document.plan[number] for number in range(document.partition_count)]
     before = [machines.merged(each) for each in present]
     count = min(document.replication, len(zones))
-    # Only a founding makes an even number of voters. It lasts as long as the number of replicas,
+    # Only a bootstrap makes an even number of voters. It lasts as long as the number of replicas,
     # since one voter fewer would acknowledge writes that fewer disks have.
     voter_count = before[0].voter_count if len(before[0].nodes) == count else _odd(count)
     sets = _Replicas(zones, before, away).spread(count)

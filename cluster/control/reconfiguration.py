@@ -55,7 +55,7 @@ class ReplicaReconfiguration:
         topology: Topology,
         groups: Mapping[int, Partition],
         clock: Clock,
-        pulses: NodeHeartbeats,
+        node_heartbeats: NodeHeartbeats,
         *,
         request_turn: Callable[[int], None],
         hand_over: Callable[[int, NodeId], None],
@@ -64,7 +64,7 @@ class ReplicaReconfiguration:
         self._topology = topology
         self._groups = groups
         self._clock = clock
-        self._pulses = pulses
+        self._node_heartbeats = node_heartbeats
         self._request_turn = request_turn
         self._hand_over = hand_over
         self._on_committed = on_committed
@@ -96,8 +96,10 @@ class ReplicaReconfiguration:
             elif number not in self._moving:
                 self._moving[number] = _RecentCommitIndexes(group.commit_index, now)
             else:
-                lag_s = _LAG_S + self._pulses.timing.commit_s(now)
-                self._steer(partition, self._moving[number].follow(group.commit_index, now, lag_s))
+                lag_s = _LAG_S + self._node_heartbeats.timing.commit_s(now)
+                self._reconfigure(
+                    partition, self._moving[number].follow(group.commit_index, now, lag_s)
+                )
         if news:
             self._on_committed(news)
 
@@ -115,7 +117,7 @@ class ReplicaReconfiguration:
             if each.node in members.linked
         )
 
-    def _steer(self, partition: Partition, mark: int) -> None:
+    def _reconfigure(self, partition: Partition, mark: int) -> None:
         number, group, document = partition.partition_id, partition.group, self._topology.document
         current, placement = group.members.current, document.plan[number]
         # An earlier leader may have known a later plan.
@@ -150,7 +152,7 @@ class ReplicaReconfiguration:
             self._request_turn(number)
 
     def _is_there(self, group: RaftGroup, node: NodeId) -> bool:
-        return node in group.members.linked and not self._pulses.is_silent(node)
+        return node in group.members.linked and not self._node_heartbeats.is_silent(node)
 
     def _leave(
         self,

@@ -40,7 +40,7 @@ class Topology:
         self._configured = {each.node_id: each.address for each in config.members}
         self.document = founding_document(founding)
         self.founding_groups = {at: each.nodes for at, each in self.document.plan.items()}
-        """Node ids of each partition at the founding, with the control partition."""
+        """Node ids of each partition at the bootstrap, with the control partition."""
         self.configurations = {
             at: founding_configuration(nodes) for at, nodes in self.founding_groups.items()
         }

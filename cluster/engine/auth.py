@@ -51,7 +51,7 @@ class KeyReport(NamedTuple):
 
 
 class CallerContext(Protocol):
-    """The caller of one call. Its rights follow the cluster's keys until `leave`."""
+    """The caller of one call. Its permissions follow the cluster's keys until `leave`."""
 
     @property
     def home(self) -> bytes | None:
@@ -67,7 +67,7 @@ class CallerContext(Protocol):
     def audit(self, action: str, namespace: bytes, name: bytes) -> None: ...
 
     async def order(self, order: KeyRequest) -> KeyReport | Denial:
-        """The node runs it with this caller's rights, never with the engine's."""
+        """The node runs it with this caller's permissions, never with the engine's."""
         ...
 
     @property

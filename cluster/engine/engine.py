@@ -38,8 +38,8 @@ class Engine:
         self._worker = worker
         self._handlers = handlers.Handlers()
         self._loop = asyncio.get_running_loop()
-        self._crews: dict[int, WorkerLoop] = {}
-        self._takers: dict[int, asyncio.Task[None]] = {}
+        self._worker_loops: dict[int, WorkerLoop] = {}
+        self._pollers: dict[int, asyncio.Task[None]] = {}
         self._followers: dict[int, asyncio.Task[None]] = {}
         self._suspects: asyncio.Task[None] | None = None
         self._suspected: tuple[int, ...] = ()
@@ -61,13 +61,13 @@ class Engine:
         for partition in self._followers.keys() - set(partitions):
             self._followers.pop(partition).cancel()
         for partition in partitions:
-            if partition not in self._crews:
-                crew = WorkerLoop(partition, self._gateway_of, self._handlers, self._worker)
-                self._crews[partition] = crew
+            if partition not in self._worker_loops:
+                worker_loop = WorkerLoop(partition, self._gateway_of, self._handlers, self._worker)
+                self._worker_loops[partition] = worker_loop
             if partition not in self._followers:
                 self._followers[partition] = self._spawn(self._follow(partition))
-            if partition not in self._takers or self._takers[partition].done():
-                self._takers[partition] = self._spawn(self._take(partition))
+            if partition not in self._pollers or self._pollers[partition].done():
+                self._pollers[partition] = self._spawn(self._take(partition))
         self._suspected = suspected
         if suspected and (self._suspects is None or self._suspects.done()):
             self._suspects = self._spawn(self._serve_suspects())
@@ -75,7 +75,7 @@ class Engine:
     def serve_api(
         self,
         listener: socket.socket,
-        porter: Authenticator,
+        authenticator: Authenticator,
         origins: Sequence[str],
         hosts: Sequence[str],
         folder: Path,
@@ -92,7 +92,7 @@ class Engine:
             await server.serve(
                 listener,
                 self._gateway_of,
-                porter,
+                authenticator,
                 origins,
                 hosts,
                 folder=folder,
@@ -125,7 +125,7 @@ class Engine:
         failures = 0
         while partition in self._followers:
             try:
-                await self._crews[partition].take()
+                await self._worker_loops[partition].take()
                 failures = 0
             except FloError as error:
                 failures += 1
@@ -142,7 +142,7 @@ class Engine:
             served = False
             for partition in self._suspected:
                 with suppress(FloError):
-                    served |= await self._crews[partition].serve_suspect()
+                    served |= await self._worker_loops[partition].serve_suspect()
             if not served:
                 await asyncio.sleep(_SUSPECTS_PAUSE_S)
 
@@ -170,17 +170,25 @@ class Engine:
 
     async def _stop(self) -> None:
         self._is_stopping = True
-        crews, tasks = self._crews.values(), list(self._tasks)
+        worker_loops, tasks = self._worker_loops.values(), list(self._tasks)
         for task in tasks:
             task.cancel()
         try:
-            if working := [task for crew in crews for task in crew.held.values()]:
+            if working := [
+                task for worker_loop in worker_loops for task in worker_loop.held.values()
+            ]:
                 await asyncio.wait(working, timeout=FINISH_S)
         finally:
-            left = {crew: crew.keeper.leases for crew in crews if crew.held}
-            tasks += [task for crew in crews for task in crew.interrupt()]
+            left = {
+                worker_loop: worker_loop.renewer.leases
+                for worker_loop in worker_loops
+                if worker_loop.held
+            }
+            tasks += [task for worker_loop in worker_loops for task in worker_loop.interrupt()]
         with suppress(TimeoutError):
             async with asyncio.timeout(FINISH_S):
-                await asyncio.gather(*(crew.release(leases) for crew, leases in left.items()))
+                await asyncio.gather(
+                    *(worker_loop.release(leases) for worker_loop, leases in left.items())
+                )
         if tasks:
             await asyncio.wait(tasks, timeout=FINISH_S)

@@ -17,7 +17,7 @@ HELD_MAX = 256
 HELD_BYTES_MAX = 16 << 20
 """Both for each partition, so that one without a majority holds up no other."""
 _TAKE_MAX = 64
-"""Less than `HELD_MAX`, so that the next take is under way while a batch is decided."""
+"""Less than `HELD_MAX`, so that the next take is in progress while a batch is decided."""
 _WAIT_MS = 5000
 """Short, since the take of an engine that is blocked meanwhile still gets runs."""
 _REPORT_S = 5.0
@@ -39,12 +39,12 @@ class WorkerLoop:
         self._loop = asyncio.get_running_loop()
         self._bytes = 0
         self._freed = asyncio.Event()
-        self.keeper = RunLeaseRenewer(self._gateway, partition, worker, _logger)
+        self.renewer = RunLeaseRenewer(self._gateway, partition, worker, _logger)
         self._renewing: asyncio.Task[None] | None = None
         self.held: dict[TaskExecution, asyncio.Task[None]] = {}
 
     async def take(self) -> None:
-        """Waits for room and for runs, and begins their tasks. Raises FloError."""
+        """Waits for capacity and for runs, and begins their tasks. Raises FloError."""
         while len(self.held) >= HELD_MAX or self._bytes >= HELD_BYTES_MAX:
             self._freed.clear()
             await self._freed.wait()
@@ -86,14 +86,14 @@ class WorkerLoop:
         size = turn.size
         self._bytes += size
         task = self.held[turn] = self._loop.create_task(turn.run(self._handlers), name="flo engine")
-        self.keeper.hold(taken.task, turn, task)
+        self.renewer.hold(taken.task, turn, task)
         task.add_done_callback(partial(self._forget, turn, size))
         if self._renewing is None or self._renewing.done():
-            self._renewing = self._loop.create_task(self.keeper.run(), name="flo engine leases")
+            self._renewing = self._loop.create_task(self.renewer.run(), name="flo engine leases")
         return turn
 
     def _forget(self, turn: TaskExecution, size: int, _task: object) -> None:
         del self.held[turn]
-        self.keeper.forget(turn.work.task)
+        self.renewer.forget(turn.work.task)
         self._bytes -= size
         self._freed.set()

@@ -24,7 +24,7 @@ from cluster.config.access import TlsConfig
 from cluster.config.certificates import LOOK_S, Certificates
 from cluster.engine.engine import FINISH_S, Engine
 from cluster.engine.host.auth import GateAuthenticator
-from cluster.engine.host.ipc import Inbox, Letter, Outbox
+from cluster.engine.host.ipc import Inbox, IpcMessage, Outbox
 from cluster.engine.host.key_replica import KeyCopy
 from cluster.engine.host.socket_pairs import PairConnector
 from cluster.errors import StartError
@@ -120,7 +120,7 @@ async def _run(settings: dict[str, Any]) -> None:
             if not serving.cancelling():
                 serving.cancel()
 
-        def receive(received: Letter | socket.socket) -> None:
+        def receive(received: IpcMessage | socket.socket) -> None:
             if isinstance(received, socket.socket):
                 listener.set_result(received)
             elif "keys" in received:
@@ -144,10 +144,10 @@ async def _run(settings: dict[str, Any]) -> None:
             api.result()
 
 
-def _take_keys(keys: KeyCopy, letter: Letter) -> None:
-    """The engine must not go on with keys that may be withdrawn."""
+def _take_keys(keys: KeyCopy, message: IpcMessage) -> None:
+    """The engine must not continue with keys that may be withdrawn."""
     try:
-        keys.receive(letter)
+        keys.receive(message)
     except Exception:
         logger.exception("the engine cannot load the cluster's API keys")
         _exit(1)
@@ -160,13 +160,13 @@ async def _serve_api(
     listener = await lent
     certificates = await _certificates(TlsConfig(*settings["tls"])) if settings["tls"] else None
     gate = keys.gate
-    porter = GateAuthenticator(
+    authenticator = GateAuthenticator(
         gate, None if certificates is None else certificates.context, keys.order
     )
     folder = Path(settings["folder"])
     memory = settings.get("memory_bytes", MEMORY_BYTES_MAX)
     engine.serve_api(
-        listener, porter, settings["origins"], settings["hosts"], folder, memory_bytes=memory
+        listener, authenticator, settings["origins"], settings["hosts"], folder, memory_bytes=memory
     )
     while True:
         gate.tick()
@@ -195,7 +195,7 @@ async def _certificates(tls: TlsConfig) -> Certificates:
 def _listen(
     node: socket.socket,
     loop: asyncio.AbstractEventLoop,
-    receive: Callable[[Letter | socket.socket], None],
+    receive: Callable[[IpcMessage | socket.socket], None],
     stop: Callable[[], None],
 ) -> None:
     inbox = Inbox(node)

@@ -55,7 +55,7 @@ def _are(nodes: Sequence[int]) -> str:
 
 
 def copies_waiting(known: ClusterView) -> list[Problem]:
-    """Copies that the plan wants on a node which is away, or which gets no further."""
+    """Copies that the plan wants on a node which is unreachable, or which gets no further."""
     leaders = {each.number for each in known.partitions if not each.has_leader}
     awaited = {node for each in upgrade_awaited(known) for node in each.nodes}
     told = {(copy.partition, copy.node) for each in known.nodes for copy in each.vitals.stalled}

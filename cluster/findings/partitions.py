@@ -190,7 +190,7 @@ def learning(partition: Partition) -> Iterable[Problem]:
 def time_ahead(partition: Partition) -> Iterable[Problem]:
     ahead = [each for each in partition.replicas if each.time_ahead_ms > CLOCKS_DIFFER_MS]
     if ahead:
-        # The leader's clock goes on with it.
+        # The leader's clock continues with it.
         first = min(ahead, key=lambda each: each.node != partition.leader)
         by = first.time_ahead_by
         whose = f"the clock of node {by}" if by else "the clock of a former leader"

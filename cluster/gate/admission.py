@@ -68,7 +68,7 @@ class Admission:
         self.gathered = ByteBudget(limits.answers_bytes_max)
         """Byte budget for results of some partitions, kept until the others have answered."""
         self.unread = self.memory.unread
-        """Byte budget for answers that clients have not read."""
+        """Byte budget for responses that clients have not read."""
         self.large_redis = RedisLimitsSwitch()
         self.counts = RequestStats()
         """Answered requests, for metrics."""

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 UNKNOWN: Final = "unknown"
-"""The door of a connection before its first byte."""
+"""The protocol of a connection before its first byte."""
 
 
 class Origin:
@@ -59,19 +59,23 @@ class Caller:
     __slots__ = (
         "changes",
         "digest",
-        "door",
         "gate",
         "grant",
         "on_withdrawn",
         "origin",
+        "protocol",
         "stop_waiting",
     )
 
     def __init__(
-        self, gate: AccessGate, door: str, origin: Origin, on_withdrawn: Callable[[], None] | None
+        self,
+        gate: AccessGate,
+        protocol: str,
+        origin: Origin,
+        on_withdrawn: Callable[[], None] | None,
     ) -> None:
         self.gate = gate
-        self.door = door
+        self.protocol = protocol
         self.origin = origin
         self.on_withdrawn = on_withdrawn
         self.changes = 0
@@ -91,9 +95,9 @@ class Caller:
         """As in the audit; None without a known key or network."""
         return None if self.grant is NOBODY or self.grant is ANYBODY else self.grant.who
 
-    def speaks(self, door: str) -> None:
+    def speaks(self, protocol: str) -> None:
         """Notes the protocol, once it is known: trusted networks hold for "flo" alone."""
-        self.door = door
+        self.protocol = protocol
         self.grant = self.gate.grant_of(self)
 
     def present(self, key: bytes) -> Refusal | None:
@@ -112,8 +116,8 @@ class Caller:
 
     def withdraw(self) -> None:
         """Ends it, unless it may have locked itself out: then it gets that answer first."""
-        if self.door == UNKNOWN:
-            return  # It has sent nothing, and its protocol may yet give it rights.
+        if self.protocol == UNKNOWN:
+            return  # It has sent nothing, and its protocol may yet give it permissions.
         end = self.stop_waiting if self.changes else self.on_withdrawn
         if end is not None:
             end()
@@ -136,7 +140,7 @@ class Caller:
         return self._refuse_slowly(body)
 
     def refuse_anew(self, body: object) -> Refusal | None:
-        """For a request that goes on in steps, perhaps after its connection has ended."""
+        """For a request that continues in steps, perhaps after its connection has ended."""
         self.grant = self.gate.grant_of(self)
         return self.refuse(body)
 

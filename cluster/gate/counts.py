@@ -19,9 +19,9 @@ BOUNDS_S: Final[tuple[float, ...]] = (
 )
 """The upper bounds of all histograms. Nodes add up each other's buckets, so they never change."""
 OWN: Final = "node"
-"""The door of requests that a node makes for itself."""
+"""The protocol of requests that a node makes for itself."""
 RESP: Final = "resp"
-DOORS: Final = ("flo", RESP, "http", "websocket")
+PROTOCOLS: Final = ("flo", RESP, "http", "websocket")
 REASONS: Final = ("overload", "disk", "no_leader", "level", "frozen", "limit")
 NOT_TIMED: Final = 0.0
 """In place of the start of a request that may block."""
@@ -49,7 +49,7 @@ class Histogram:
 
 
 class OperationStats:
-    """The requests for one operation through one door."""
+    """The requests for one operation through one protocol."""
 
     __slots__ = (
         "_all_timed_until",
@@ -82,7 +82,7 @@ class OperationStats:
         self._all_timed_until = 0
 
     def count(self, answer: object, began: float) -> None:
-        """Counts the answer to a request; `began` is by `time.monotonic`, or `NOT_TIMED`."""
+        """Counts the response to a request; `began` is by `time.monotonic`, or `NOT_TIMED`."""
         if isinstance(answer, Refusal) and answer.status not in _ANSWERS:
             self._count_failure(answer, began)
         elif began == NOT_TIMED:
@@ -132,22 +132,24 @@ class RequestStats:
 
     def __init__(self) -> None:
         self.tallies: dict[tuple[str, str], OperationStats] = {}
-        """By door and operation."""
+        """By protocol and operation."""
         self.reasons = dict.fromkeys(REASONS, 0)
         """Requests that the cluster could not take, by why."""
         self._unseen = OperationStats(dict.fromkeys(REASONS, 0), is_work=False)
 
-    def tally(self, door: str, operation: str, *, is_work: bool = True) -> OperationStats:
+    def tally(self, protocol: str, operation: str, *, is_work: bool = True) -> OperationStats:
         """`operation` must come from a fixed table, never from a client."""
-        found = self.tallies.get((door, operation))
+        found = self.tallies.get((protocol, operation))
         if found is None:
-            found = self.tallies[door, operation] = OperationStats(self.reasons, is_work=is_work)
+            found = self.tallies[protocol, operation] = OperationStats(
+                self.reasons, is_work=is_work
+            )
         return found
 
-    def of_request(self, door: str, request: type) -> OperationStats:
-        """The tally for the router. A RESP door counts commands itself, as a request carries any
+    def of_request(self, protocol: str, request: type) -> OperationStats:
+        """The tally for the router. A RESP handler counts commands itself, as a request carries any
         number of them, or a part of one."""
         operation = OP_OF_REQUEST.get(request)
-        if door in (OWN, RESP) or operation is None:
+        if protocol in (OWN, RESP) or operation is None:
             return self._unseen
-        return self.tally(door, operation.name, is_work=operation.kind != "node")
+        return self.tally(protocol, operation.name, is_work=operation.kind != "node")

@@ -33,7 +33,7 @@ class AccessGate:
     """The keys in force on one node, and its callers. Call `tick` often.
 
     With `is_required` callers need a key from the start. Each line of `secret` gives a key with all
-    rights.
+    permissions.
     """
 
     def __init__(
@@ -68,18 +68,18 @@ class AccessGate:
         return self.is_required or self.table.is_closed
 
     def enter(
-        self, door: str, origin: Origin, on_withdrawn: Callable[[], None] | None = None
+        self, protocol: str, origin: Origin, on_withdrawn: Callable[[], None] | None = None
     ) -> Caller:
-        """A new caller without a key. When it loses all rights, `on_withdrawn` must end what it
-        waits for. Call `Caller.leave` at its end."""
-        caller = Caller(self, door, origin, on_withdrawn)
+        """A new caller without a key. When it loses all permissions, `on_withdrawn` must end what
+        it waits for. Call `Caller.leave` at its end."""
+        caller = Caller(self, protocol, origin, on_withdrawn)
         caller.grant = self.grant_of(caller)
         self._callers.add(caller)
         return caller
 
-    def own_caller(self, door: str) -> Caller:
-        """A caller with all rights, for what runs as a part of the node."""
-        caller = Caller(self, door, Origin("", is_local=True), None)
+    def own_caller(self, protocol: str) -> Caller:
+        """A caller with all permissions, for what runs as a part of the node."""
+        caller = Caller(self, protocol, Origin("", is_local=True), None)
         caller.grant = OWN
         return caller
 
@@ -102,21 +102,21 @@ class AccessGate:
         return self._wrong_key(caller, refusals.ROOT_IN_CLEAR if is_root else refusals.WRONG_KEY)
 
     def grant_of(self, caller: Caller) -> Grant:
-        """The rights that a caller has by the present keys."""
+        """The permissions that a caller has by the present keys."""
         if caller.grant is OWN:
             return OWN
         if caller.digest is not None:
             return self._grant_of_key(caller.digest, caller)
         if not self.is_closed:
             return ANYBODY
-        return self._grant_of_network(caller.origin) if caller.door == "flo" else NOBODY
+        return self._grant_of_network(caller.origin) if caller.protocol == "flo" else NOBODY
 
     def count(self, refusal: Refusal) -> Refusal:
         self.refused += 1
         return refusal
 
     def set_table(self, table: KeyTable) -> None:
-        """Puts keys in force, and ends the callers that have no rights any more."""
+        """Puts keys in force, and ends the callers that have no permissions any more."""
         now_ms, former = self._clock.wall_ms(), set(self.table.keys)
         valid = [each for each in table.keys if not 0 < each.expires_ms <= now_ms]
         kept = self._grants
@@ -169,7 +169,7 @@ class AccessGate:
         counted = host if host in self._wrong or len(self._wrong) < _ADDRESSES_MAX else ""
         count = self._wrong[counted] = self._wrong.get(counted, 0) + 1
         if count == 1:
-            logger.warning("client %s (%s) is refused: %s", host, caller.door, refusal.message)
+            logger.warning("client %s (%s) is refused: %s", host, caller.protocol, refusal.message)
         elif count == WRONG_KEYS_MAX + 1:
             logger.warning("client %s has sent %d wrong keys within a minute", host, count)
         return self.count(refusal if count <= WRONG_KEYS_MAX else refusals.TOO_MANY_WRONG_KEYS)

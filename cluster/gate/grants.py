@@ -1,4 +1,4 @@
-"""What a caller may do, and the keys and networks that give the rights."""
+"""What a caller may do, and the keys and networks that give the permissions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from flo.wire.messages.engine_terms import ENGINE
 
 
 class Grant:
-    """The rights of one key or network; all its callers share the object."""
+    """The permissions of one key or network; all its callers share the object."""
 
     __slots__ = ("everywhere", "is_unlimited", "rights", "was_used", "who")
 
@@ -20,7 +20,7 @@ class Grant:
         self.everywhere = everywhere
         """The right in all namespaces; 0 for none."""
         self.rights = {name: each for name, each in (rights or {}).items() if each > everywhere}
-        """Higher rights in single namespaces."""
+        """Higher permissions in single namespaces."""
         self.rights.pop(ENGINE, None)  # Requests there concern all namespaces.
         self.is_unlimited = everywhere >= ADMIN
         self.was_used = False

@@ -1,7 +1,7 @@
-"""The rights that each request needs.
+"""The permissions that each request needs.
 
 A request with a namespace needs `read` or `write` there, as its operation's kind says. The
-exceptions are listed here. A request that is in neither table needs every right.
+exceptions are listed here. A request that is in neither table needs every permission.
 `cluster/services/authorization.py` has what cannot be told from the body alone.
 """
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 Need: TypeAlias = tuple[int, bytes | None]
-"""A right, and its namespace; None stands for all."""
+"""A permission, and its namespace; None stands for all."""
 
 AUDITED: Final[dict[type, tuple[str, ...]]] = {
     QueuePurge: ("queue",),
@@ -80,7 +80,7 @@ def _export(body: ExportRead) -> list[Need]:
 
 
 def _usage(body: NamespaceUsageRead) -> list[Need]:
-    """Without a name, the answer has only the namespaces that the key may read."""
+    """Without a name, the response has only the namespaces that the key may read."""
     return [(READ, body.name)] if body.name else []
 
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 _BUSY, _AGAIN = Reason.SHARD_BUSY, "try again later"
 
-# --- no room at this node ---
+# --- no capacity at this node ---
 
 CLIENT_LEFT = Refusal(
     Reason.SHARD_BUSY,
@@ -85,7 +85,7 @@ KEYS_UNKNOWN = Refusal(
 
 
 def forbidden(who: str, what: str, right: int, namespace: bytes | None) -> Refusal:
-    """The caller is known, and lacks a right; None stands for all namespaces."""
+    """The caller is known, and lacks a permission; None stands for all namespaces."""
     where = ALL_NAMESPACES
     if namespace is not None:
         where = f"the namespace {namespace.decode(errors='replace')!r}"
@@ -138,7 +138,7 @@ def needs_upgrade(refusal: Refusal) -> bool:
 
 
 def values_too_long(bytes_max: int) -> Refusal:
-    """Several values that do not fit in one answer."""
+    """Several values that do not fit in one response."""
     message = f"the values total more than {bytes_max} bytes: request fewer keys"
     return Refusal(Reason.FIELD_TOO_LONG, Ran.NO, message)
 
@@ -219,7 +219,7 @@ def no_leader(partition: int, replicas: int, missing: Sequence[int]) -> Refusal:
 
 
 def leader_busy(partition: int, leader: int) -> Refusal:
-    """The link to the leader has no room for one more call."""
+    """The link to the leader has no capacity for one more call."""
     message = f"partition {partition}: too many calls are queued for its leader, node {leader}"
     return Refusal(_BUSY, Ran.NO, f"{message}: {_AGAIN}")
 

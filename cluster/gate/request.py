@@ -21,8 +21,8 @@ class ProtocolLimits(NamedTuple):
     cursor_bytes_max: int = V1_CURSOR_BYTES_MAX
     """Maximum length of a cursor of a scan or listing."""
     splits_answers: bool = False
-    """If the values of many keys are too long for one answer, the client asks for the rest."""
-    door: str = "flo"
+    """If the values of many keys are too long for one response, the client asks for the rest."""
+    protocol: str = "flo"
     """The protocol's name in metrics: flo, resp, http or websocket."""
 
 
@@ -37,19 +37,19 @@ class KeyRotate(NamedTuple):
 class ClientRequest:
     """One request."""
 
-    __slots__ = ("asker", "body", "caller", "context")
+    __slots__ = ("body", "caller", "context", "protocol_limits")
 
     def __init__(
         self,
         body: Body,
         context: CallContext | None,
-        asker: ProtocolLimits,
+        protocol_limits: ProtocolLimits,
         caller: Caller | None = None,
     ) -> None:
         self.body = body
         """Checked by the codec that read it, or by `flo.wire.rules.checked`."""
         self.context = context
         """Sent by our own client only: session, deadline, whether a follower may answer."""
-        self.asker = asker
+        self.protocol_limits = protocol_limits
         self.caller = caller
         """Who was allowed to send it; None if the node has made it."""

@@ -88,12 +88,10 @@ class IdentityManager:
         if self._basis.is_founder and (control is None or not control.group.leader):
             return
         self._is_asking = True
-        asked = ClientRequest(SystemRead(NAMESPACE, 0, KEY), None, ProtocolLimits(door=OWN))
+        asked = ClientRequest(SystemRead(NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN))
         done = partial(self._answered, self._basis)
-        performance = MultiStepExecution(
-            control_relay(dispatcher), asked, dispatcher.timeout_s, done
-        )
-        performance.begin(_read_or_write(self._basis.cluster_id, known or secrets.token_hex(16)))
+        execution = MultiStepExecution(control_relay(dispatcher), asked, dispatcher.timeout_s, done)
+        execution.begin(_read_or_write(self._basis.cluster_id, known or secrets.token_hex(16)))
 
     def _answered(self, basis: _ValidityKey, answer: Answer) -> None:
         self._is_asking = False

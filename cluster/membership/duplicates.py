@@ -18,9 +18,9 @@ _FORGET_S: Final = 10.0
 
 
 class DuplicateNodeDetector:
-    def __init__(self, clock: Clock, pulses: NodeHeartbeats) -> None:
+    def __init__(self, clock: Clock, node_heartbeats: NodeHeartbeats) -> None:
         self._clock = clock
-        self._pulses = pulses
+        self._node_heartbeats = node_heartbeats
         self._refused: dict[NodeId, tuple[float, float]] = {}
         """The first and the last refusal during the present link of a node."""
 
@@ -29,7 +29,7 @@ class DuplicateNodeDetector:
         node_id, now = identity.node_id, self._clock.monotonic()
         if linked is None or linked.incarnation != identity.incarnation:
             return None
-        if linked.start_id == identity.start_id or self._pulses.is_silent(node_id):
+        if linked.start_id == identity.start_id or self._node_heartbeats.is_silent(node_id):
             return None
         first, last = self._refused.get(node_id, (now, now))
         self._refused[node_id] = (first if now < last + _FORGET_S else now), now

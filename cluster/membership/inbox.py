@@ -1,7 +1,8 @@
 """Limits the messages of peers that one pass of the event loop handles.
 
 One poll can bring thousands of forwarded calls and answers from each peer. Handled at once, they
-would delay the tick, and with it the pulses, by a time that grows with the number of nodes.
+would delay the tick, and with it the node heartbeats, by a time that grows with the number of
+nodes.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class Inbox:
         self._is_scheduled = False
 
     def add(self, node: NodeId, messages: list[list[object]]) -> None:
-        """Handles them now if this pass has room, else in later ones."""
+        """Handles them now if this pass has capacity, else in later ones."""
         handle = self._handle
         if len(messages) <= self._room and node not in self._waiting:
             self._room -= len(messages)
@@ -52,13 +53,13 @@ class Inbox:
             handle(node, queue.popleft())
 
     def forget(self, node: NodeId) -> None:
-        """Drops what has come over a lost link: an answer must not leave over the next one."""
+        """Drops what has come over a lost link: a response must not leave over the next one."""
         queue = self._waiting.pop(node, None)
         if queue is not None:
             queue.clear()
 
     def tick(self) -> None:
-        """Renews the room, so that a node without a backlog never postpones a message."""
+        """Renews the capacity, so that a node without a backlog never postpones a message."""
         if not self._is_scheduled:
             self._room = PASS_MESSAGES
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from cluster.control import changes
 from cluster.control.changes import ChangeRefused
 from cluster.control.document import ACTIVE, LEAVING, NodeRecord
-from cluster.control.joining import REFUSED, WAIT, JoinResponse, applicant_of
+from cluster.control.joining import REFUSED, WAIT, JoinResponse, join_request_of
 from cluster.levels import MACHINES, MEMBERS, release_of
 from cluster.membership.registry import Change
 from cluster.storage.sealed_files import DataDirectoryError
@@ -56,28 +56,30 @@ class JoinHandler:
     ) -> None:
         """See `cluster.peers.join_connections.OnGuest`."""
         try:
-            applicant = applicant_of(question)
+            join_request = join_request_of(question)
         except ValueError as error:
             answer([REFUSED, str(error)])
             return
-        objection = self._unreachable(applicant.address) or self._other_release(guest)
+        objection = self._unreachable(join_request.address) or self._other_release(guest)
         document = self._topology.document
         has_joined = changes.id_of_joined(document, guest.incarnation) != 0
-        member = 0 if has_joined else self._member(document, applicant)
+        member = 0 if has_joined else self._member(document, join_request)
         if objection:
             answer([REFUSED, objection])
         elif self._access.is_outdated:
             answer([WAIT, f"node {self._topology.node_id} lacks the current API keys"])
-        elif applicant.member and applicant.machine != self._machine:
-            answer([WAIT, f"node {self._topology.node_id} is not on machine {applicant.machine}"])
+        elif join_request.member and join_request.machine != self._machine:
+            answer(
+                [WAIT, f"node {self._topology.node_id} is not on machine {join_request.machine}"]
+            )
         elif member:
-            answer(self._replace(member, applicant))
-        elif applicant.member and self._registry.level < MACHINES:
+            answer(self._replace(member, join_request))
+        elif join_request.member and self._registry.level < MACHINES:
             self._name_machine(answer)
         else:
             refusals: list[str] = []
-            edit = partial(self._join, applicant, guest.incarnation, refusals)
-            change = Change(edit, "node.join", str(applicant.address), applicant.zone)
+            edit = partial(self._join, join_request, guest.incarnation, refusals)
+            change = Change(edit, "node.join", str(join_request.address), join_request.zone)
             self._registry.change(
                 change, partial(self._changed, guest.incarnation, refusals, answer)
             )
@@ -126,12 +128,12 @@ class JoinHandler:
             return "the upgrade is held: finish it with `flo cluster upgrade --now` first"
         return ""
 
-    def _member(self, document: MembershipDocument, applicant: JoinRequest) -> int:
-        """The member whose place the applicant asks for; 0 for none."""
-        if applicant.node_id:
-            return applicant.node_id if applicant.node_id in document.nodes else 0
+    def _member(self, document: MembershipDocument, join_request: JoinRequest) -> int:
+        """The member whose place the joining node asks for; 0 for none."""
+        if join_request.node_id:
+            return join_request.node_id if join_request.node_id in document.nodes else 0
         for node, record in document.nodes.items():
-            if str(applicant.address) == (record.address or self._address_of(node)):
+            if str(join_request.address) == (record.address or self._address_of(node)):
                 return node
         return 0
 
@@ -139,30 +141,30 @@ class JoinHandler:
         addresses = self._topology.told_addresses.get(node) or self._topology.addresses_of(node)
         return str(addresses[0]) if addresses else ""
 
-    def _replace(self, node: int, applicant: JoinRequest) -> list[object]:
+    def _replace(self, node: int, join_request: JoinRequest) -> list[object]:
         """It needs no majority: the new directory has no vote before leaders have added it."""
         own_id, document = self._topology.node_id, self._topology.document
         if node == own_id or node in self._linked:
-            remedy = "leave out --id" if applicant.node_id else "give this node its own address"
+            remedy = "leave out --id" if join_request.node_id else "give this node its own address"
             return [REFUSED, f"node {node} is running: stop it first, or {remedy}"]
-        if applicant.member and node not in document.siblings(own_id):
+        if join_request.member and node not in document.siblings(own_id):
             problem = f"node {node}, which this member would replace, belongs to another machine"
             return [REFUSED, f"{problem}: run `flo cluster remove {node}` first"]
         if document.nodes[node].state == LEAVING:
             return [WAIT, f"node {node}, which this node would replace, is being removed"]
         if self._directory.is_new:
             return [WAIT, f"node {own_id} has not connected to any other node of its cluster yet"]
-        logger.info("node %d rejoins with a new data directory, at %s", node, applicant.address)
+        logger.info("node %d rejoins with a new data directory, at %s", node, join_request.address)
         # Before the first change, only the settings of the founders have addresses.
         nodes = {
             at: each._replace(address=each.address or self._address_of(at))
             for at, each in document.nodes.items()
         }
-        return self._welcome(node, document._replace(nodes=nodes))
+        return self._join_response(node, document._replace(nodes=nodes))
 
     def _join(
         self,
-        applicant: JoinRequest,
+        join_request: JoinRequest,
         incarnation: str,
         refusals: list[str],
         document: MembershipDocument,
@@ -170,19 +172,19 @@ class JoinHandler:
         """Notes in `refusals` what asking again would not change."""
         if changes.id_of_joined(document, incarnation):
             return document
-        if self._member(document, applicant):
+        if self._member(document, join_request):
             raise ChangeRefused(
                 f"node {self._topology.node_id} has not received the member list yet"
             )
-        if applicant.member:
+        if join_request.member:
             document = self._with_own_machine(document)
-        address = str(applicant.address)
-        record = NodeRecord(ACTIVE, applicant.zone, address, incarnation, applicant.machine)
+        address = str(join_request.address)
+        record = NodeRecord(ACTIVE, join_request.zone, address, incarnation, join_request.machine)
         try:
-            _check_id(document, applicant.node_id)
+            _check_id(document, join_request.node_id)
             present = {*self._linked, self._topology.node_id}
             away = document.nodes.keys() - present
-            return changes.join(document, record, away, applicant.member_count)
+            return changes.join(document, record, away, join_request.member_count)
         except ChangeRefused as refused:
             refusals.append(str(refused))
             raise
@@ -212,9 +214,11 @@ class JoinHandler:
         except DataDirectoryError as error:
             answer([WAIT, f"node {self._topology.node_id} cannot store its member list: {error}"])
         else:
-            answer(self._welcome(changes.id_of_joined(outcome.after, incarnation), outcome.after))
+            answer(
+                self._join_response(changes.id_of_joined(outcome.after, incarnation), outcome.after)
+            )
 
-    def _welcome(self, node: int, document: MembershipDocument) -> list[object]:
+    def _join_response(self, node: int, document: MembershipDocument) -> list[object]:
         founding = self._directory.founding
         known = document._replace(cluster_id=founding.cluster_id)
         return JoinResponse(node, founding, known, self._access.gate.table).to_message()

@@ -133,7 +133,7 @@ class Leadership:
         return 2 * sum(map(self._network.connected, others)) > len(voters)
 
     def move(self, number: int, peer: "NodeId") -> None:
-        """Transfers a leadership that this node must give up, unless that is under way."""
+        """Transfers a leadership that this node must give up, unless that is in progress."""
         partition, now = self._partitions[number], self._clock.monotonic()
         if number not in self._drains and now >= self._move_again_at.get(number, 0.0):
             self._move_again_at[number] = until = self._moved_by(now)

@@ -13,7 +13,7 @@ import logging
 from math import inf
 from typing import TYPE_CHECKING, Final
 
-from cluster.raft.heartbeats import PULSE_S
+from cluster.raft.heartbeats import NODE_HEARTBEAT_S
 from cluster.raft.messages import MalformedMessageError
 from cluster.storage.log_marks import PEERS_MAX, SyncPosition
 
@@ -98,7 +98,7 @@ class SyncPositionGossip:
         now, marks, devices = self._devices.clock.monotonic(), self._marks, self._devices
         self._end_delay()
         if now >= self._send_at and marks.batch != self._own.last:
-            self._send_at = now + PULSE_S
+            self._send_at = now + NODE_HEARTBEAT_S
             self.announce()
         is_due = now >= self._sync_at or marks.sequence != self._synced_sequence
         if is_due and marks.is_dirty and (self._syncing is None or self._syncing.done()):
@@ -107,7 +107,8 @@ class SyncPositionGossip:
             self._syncing = executor.submit(marks.sync)
 
     def announce(self) -> None:
-        """Queues this node's mark for its peers; it leaves with the next pulse at the latest."""
+        """Queues this node's mark for its peers; it leaves with the next node heartbeat at the
+        latest."""
         self._own = self._own._replace(last=self._marks.batch)
         for node_id in self._readers:
             self._send(node_id, self._own)

@@ -8,7 +8,7 @@ from cluster.control.data_directory import DataDirectory
 from cluster.control.node_id_guard import NodeIdGuard
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS as ACCESS_LEVEL
-from cluster.levels import MEMBERS, PULSES
+from cluster.levels import MEMBERS, NODE_HEARTBEATS
 from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationGossip
 from cluster.membership.duplicates import DuplicateNodeDetector
 from cluster.membership.gossip import NEWS, PeerGossip
@@ -16,7 +16,13 @@ from cluster.membership.inbox import Inbox
 from cluster.membership.mark_gossip import MARKS, SyncPositionGossip
 from cluster.raft.configuration import FOUNDING
 from cluster.raft.heartbeats import NodeHeartbeats
-from cluster.raft.messages import KINDS, PREVOTE, PREVOTE_REPLY, PULSE, MalformedMessageError
+from cluster.raft.messages import (
+    KINDS,
+    NODE_HEARTBEAT,
+    PREVOTE,
+    PREVOTE_REPLY,
+    MalformedMessageError,
+)
 from cluster.raft.timing import Timing
 from cluster.raft.types import ELECTION_TIMEOUT_S
 from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
@@ -50,7 +56,7 @@ def _unanswered(_node_id: "NodeId", _refused: "PeerRefusal") -> bool:
 class NodePeerHandler:
     """Implements the peer network's `PeerHandler`.
 
-    A founding replica takes part only once enough founders have accepted its node's incarnation:
+    A bootstrap replica takes part only once enough founders have accepted its node's incarnation:
     until then, its disk might be a new one (`DataDirectory.may_vote`).
     """
 
@@ -76,8 +82,8 @@ class NodePeerHandler:
         self.timing = Timing()
         self.news = PeerGossip(topology, self.clocks, clock, self.timing)
         self.reports = Reports(clock)
-        self.pulses = NodeHeartbeats(self.timing, election_timeout_s)
-        self.duplicates = DuplicateNodeDetector(clock, self.pulses)
+        self.node_heartbeats = NodeHeartbeats(self.timing, election_timeout_s)
+        self.duplicates = DuplicateNodeDetector(clock, self.node_heartbeats)
         self.marks: SyncPositionGossip | None = None
         self._has_lost_entries = False
         self.broadcast = Broadcast(clock, self.timing)
@@ -149,8 +155,8 @@ class NodePeerHandler:
             logger.error("cannot record the identity of node %d: %s", node_id, error)
         self._upgrade.connected(node_id)
         self.reports.connected(node_id)
-        if identity.level >= PULSES:
-            self.pulses.connected(node_id)
+        if identity.level >= NODE_HEARTBEATS:
+            self.node_heartbeats.connected(node_id)
         self.broadcast.connected(node_id, identity.level)
         self.calls.connected(node_id, identity.level)
         if self._access is not None and identity.level >= ACCESS_LEVEL:
@@ -177,7 +183,7 @@ class NodePeerHandler:
         self.configurations.disconnected(node_id)
         self._upgrade.disconnected(node_id)
         self.clocks.forget(node_id)
-        self.pulses.disconnected(node_id)
+        self.node_heartbeats.disconnected(node_id)
         self.timing.forget(node_id)
         self.reports.disconnected(node_id)
         self._forwarding.unheard.discard(node_id)
@@ -201,7 +207,7 @@ class NodePeerHandler:
         logger.error("node %d refuses this node: %s", node_id, refused.message)
 
     def on_messages(self, node_id: "NodeId", messages: "list[list[object]]") -> None:
-        self.pulses.heard(node_id, self._clock.monotonic())
+        self.node_heartbeats.heard(node_id, self._clock.monotonic())
         self.inbox.add(node_id, messages)
 
     # --- inside ---
@@ -218,9 +224,9 @@ class NodePeerHandler:
             if not self._ignores(kind):
                 self._step(node_id, message)
             return
-        if kind == PULSE:
-            if self.pulses.receive(node_id, message):
-                self._dispatcher.hear_leader(node_id, self.pulses.peers[node_id].leads)
+        if kind == NODE_HEARTBEAT:
+            if self.node_heartbeats.receive(node_id, message):
+                self._dispatcher.hear_leader(node_id, self.node_heartbeats.peers[node_id].leads)
             return
         if kind in FORWARD_KINDS:
             self._forwarding.receive(node_id, message)

@@ -110,10 +110,10 @@ class Registry:
             done(answer if isinstance(answer, Refusal) else outcome[-1])
 
         asked = asked or ClientRequest(
-            SystemRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(door=OWN)
+            SystemRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN)
         )
-        performance = MultiStepExecution(self._relay, asked, self._timeout_s, answered)
-        performance.begin(self._commit(change, asked, outcome))
+        execution = MultiStepExecution(self._relay, asked, self._timeout_s, answered)
+        execution.begin(self._commit(change, asked, outcome))
 
     def refresh(self, done: Callable[[bool], None]) -> None:
         """Brings the topology up to the newest document; `done` is told whether that worked."""
@@ -124,7 +124,9 @@ class Registry:
         def answered(answer: Answer) -> None:
             done(not isinstance(answer, Refusal))
 
-        asked = ClientRequest(SystemRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(door=OWN))
+        asked = ClientRequest(
+            SystemRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN)
+        )
         MultiStepExecution(self._relay, asked, _REFRESH_S, answered).begin(self._refresh())
 
     @property

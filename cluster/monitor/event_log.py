@@ -164,7 +164,7 @@ class EventLogger:
         """Says whom a new node waits for. One that the others refuse has been told why."""
         if all(each.takes_part for each in looks):
             self._founding = False
-            # A node that turns out to replace a lost one has given up its founding replicas.
+            # A node that turns out to replace a lost one has given up its bootstrap replicas.
             if self._waits_for and looks and not self._learning:
                 logger.info("enough nodes are connected: the cluster is bootstrapped")
             return

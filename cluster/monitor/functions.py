@@ -103,7 +103,7 @@ class FunctionWatch:
             self._list(namespace, functions, [], b"")
 
     def _read(self, number: int, portion: Portion, txn: "ReadTransaction") -> bytes:
-        """Returns the key to go on after, or nothing at the end."""
+        """Returns the key to continue after, or nothing at the end."""
         for full, record in keyspace.scan(txn, _FUNCTIONS, self._after):
             namespace, _, rest = full[len(_FUNCTIONS) :].partition(b"\x00")
             name, function = rest[1:], decode_function(record.value)

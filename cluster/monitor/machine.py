@@ -32,7 +32,7 @@ class MachineMonitor:
         found: list[str] = []
         for node, answer in (await self._gather(ISSUES, (), ISSUES_WAIT_S)).items():
             record = self._topology.document.nodes.get(node)
-            # A member that leaves ends at any moment, and the machine goes on without it.
+            # A member that leaves ends at any moment, and the machine continues without it.
             if node != self._topology.node_id and (record is None or record.state == LEAVING):
                 continue
             issues = cast("Parts", answer[0]) if answer else ("the member does not respond",)
@@ -56,7 +56,7 @@ class MachineMonitor:
         return sorted(led)
 
     async def _gather(self, subject: int, question: Parts, timeout_s: float) -> dict[int, Parts]:
-        """The answers by node id. Clients that ask at the same time share them."""
+        """The responses by node id. Clients that ask at the same time share them."""
         task = self._under_way.get((subject, question))
         if task is None:
             task = asyncio.create_task(self._ask_all(subject, question, timeout_s), name="flo ask")

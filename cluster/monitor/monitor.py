@@ -32,7 +32,7 @@ REST_S = 60.0
 """How long a node that has handed over gets no leadership back."""
 _HAND_OVER_S: Final = 2.0
 _ISSUES_GOOD_S: Final = 0.05
-"""However often clients ask, the answer is worked out only so often."""
+"""However often clients ask, the response is worked out only so often."""
 _STOPPING: Final = "this node is stopping"
 _OF_REPLICA: Final = frozenset(
     (
@@ -75,9 +75,9 @@ class Monitor:
         self._busy = BusyWatch(sources)
         self._hold_ups = SlowCommandWatch(sources.in_flight)
         self._rates = Rates()
-        self._surveyor = SizeScanner(sources.parts.partitions, self._is_closed)
+        self._size_scanner = SizeScanner(sources.parts.partitions, self._is_closed)
         self._scrapes: dict[tuple[str, frozenset[bytes] | None], asyncio.Task[bytes]] = {}
-        """Those under way, by content type and namespaces."""
+        """Those in progress, by content type and namespaces."""
         self._issues: list[str] = []
         self._issues_until = 0.0
         self._is_complete = False
@@ -205,7 +205,7 @@ class Monitor:
         if self._is_complete:
             return []
         lacking = self._plan.lacking()
-        # Until then it may not know the plan, or that its founding replicas replace lost ones.
+        # Until then it may not know the plan, or that its bootstrap replicas replace lost ones.
         is_sure = all(each.takes_part for each in self._parts.groups.values())
         self._is_complete = not lacking and is_sure and not self._parts.members.learns_control
         return lacking
@@ -273,7 +273,7 @@ class Monitor:
         return await asyncio.to_thread(_families, found, survey, self._led())
 
     async def _read(self, only: frozenset[bytes] | None) -> tuple[SizeSurvey, Readings]:
-        survey = await self._surveyor.recent()
+        survey = await self._size_scanner.recent()
         if only is not None:
             survey = survey.within(only)
         sources, found = self._sources, Readings()

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from cluster.assembly.status import build
 from cluster.findings.cluster_view import ENGINE_DOWN
 from cluster.findings.table import TABLE
-from cluster.gate.counts import DOORS
+from cluster.gate.counts import PROTOCOLS
 from cluster.monitor.labels import text_of
 from cluster.monitor.table import METRICS, Series
 from cluster.primitives.runs.posts import read_count
@@ -59,17 +59,17 @@ def read_requests(sources: "Sources", into: Readings) -> None:
 
 
 def read_connections(sources: "Sources", into: Readings) -> None:
-    sums = {door: [0, 0, 0, 0] for door in (*DOORS, "unknown")}
+    sums = {protocol: [0, 0, 0, 0] for protocol in (*PROTOCOLS, "unknown")}
     for seen in sources.gateway.connections():
-        of_door = sums.setdefault(seen.protocol, [0, 0, 0, 0])
-        of_door[0] += 1
-        of_door[1] += seen.unanswered
-        of_door[2] += seen.waiting
-        of_door[3] += seen.unsent_bytes
+        of_protocol = sums.setdefault(seen.protocol, [0, 0, 0, 0])
+        of_protocol[0] += 1
+        of_protocol[1] += seen.unanswered
+        of_protocol[2] += seen.waiting
+        of_protocol[3] += seen.unsent_bytes
     names = ("flo_connections", "flo_unanswered_requests", "flo_waiting_requests")
-    for door, values in sums.items():
+    for protocol, values in sums.items():
         for name, value in zip((*names, "flo_unsent_bytes"), values, strict=True):
-            into.add(name, (door,), value)
+            into.add(name, (protocol,), value)
 
 
 def read_partitions(sources: "Sources", into: Readings) -> None:
@@ -135,7 +135,7 @@ def _read_memory(sources: "Sources", into: Readings) -> None:
     admission = sources.parts.router.admission
     memory, gathered = admission.memory, admission.gathered
     uses = {
-        "requests": sources.gateway.intake.held_bytes,
+        "requests": sources.gateway.scheduler.held_bytes,
         "calls": admission.writes.taken + admission.writes.large_taken,
         "building": memory.claimed + gathered.taken + gathered.large_taken,
         "sending": memory.sending,

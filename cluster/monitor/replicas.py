@@ -247,9 +247,11 @@ class BusyWatch:
             self._before[number] = (load.refused, done_now, looks)
             names = ", ".join([text_of(name) for name in load.take_busiest(_NAMES_MAX)])
             if looks >= _BUSY_LOOKS:
-                pace = max(0, round((done_now - done) / seconds))
+                queue_limit = max(0, round((done_now - done) / seconds))
                 found.append(
-                    BusyPartition(number, pace, ceil((load.refused - refused) / seconds), names)
+                    BusyPartition(
+                        number, queue_limit, ceil((load.refused - refused) / seconds), names
+                    )
                 )
         found.sort(key=lambda each: -each.refused_per_s)
         self._found = tuple(sorted(found[:_BUSY_MAX]))

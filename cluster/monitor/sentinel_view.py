@@ -1,4 +1,4 @@
-"""What a node knows of the others, for its answers to Sentinel clients."""
+"""What a node knows of the others, for its responses to Sentinel clients."""
 
 from typing import TYPE_CHECKING
 
@@ -21,7 +21,7 @@ def view_of(
             is_up, rests = True, parts.describe.vitals.rests
         else:
             report = handler.reports.of(node)
-            is_up = node in handler.linked and not handler.pulses.is_silent(node)
+            is_up = node in handler.linked and not handler.node_heartbeats.is_silent(node)
             rests = report is not None and report.vitals.rests
         address = topology.client_addresses.get(node, "")
         is_told = not address.endswith(":0")  # With "any port", a node does not tell the real one.

@@ -94,7 +94,7 @@ class SizeSurvey:
     def read(
         self, partition: "Partition", kind: bytes, after: bytes, txn: "ReadTransaction"
     ) -> bytes:
-        """Reads a portion; returns the key to go on after, or nothing at the end."""
+        """Reads a portion; returns the key to continue after, or nothing at the end."""
         number, now_ms = partition.partition_id, partition.stamps.now_ms()
         until = monotonic() + _PORTION_S
         for full, record in keyspace.scan(txn, b"\x00" + kind, after):

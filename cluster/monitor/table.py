@@ -14,7 +14,7 @@ Series: TypeAlias = tuple[tuple[str, ...], tuple[float, ...]]
 """The values of the labels, and the numbers: one; count and sum of a summary; the buckets of a
 histogram, each without the lower ones, and its sum."""
 
-_DOOR, _PARTITION, _NODE = ("door",), ("partition",), ("node",)
+_PROTOCOL, _PARTITION, _NODE = ("door",), ("partition",), ("node",)
 _QUEUE = ("namespace", "queue")
 _GROUP = ("namespace", "stream", "group")
 
@@ -37,15 +37,17 @@ METRICS: tuple[Metric, ...] = (
         ("reason",),
         "Connections and requests that the cluster refused, by reason",
     ),
-    Metric("flo_connections", "gauge", _DOOR, "Open client connections"),
+    Metric("flo_connections", "gauge", _PROTOCOL, "Open client connections"),
     Metric(
         "flo_unanswered_requests",
         "gauge",
-        _DOOR,
+        _PROTOCOL,
         "Requests whose responses have not been written yet",
     ),
-    Metric("flo_waiting_requests", "gauge", _DOOR, "Blocked requests, which wait for data"),
-    Metric("flo_unsent_bytes", "gauge", _DOOR, "Size of the responses that clients have not read"),
+    Metric("flo_waiting_requests", "gauge", _PROTOCOL, "Blocked requests, which wait for data"),
+    Metric(
+        "flo_unsent_bytes", "gauge", _PROTOCOL, "Size of the responses that clients have not read"
+    ),
     Metric(
         "flo_published_dropped_total",
         "counter",

@@ -97,7 +97,7 @@ class WorkScan:
     def read(
         self, number: int, kind: bytes, after: bytes, until: float, txn: "ReadTransaction"
     ) -> bytes:
-        """Reads until that time; returns the key to go on after, or nothing at the end."""
+        """Reads until that time; returns the key to continue after, or nothing at the end."""
         for full, record in keyspace.scan(txn, b"\x00" + kind, after):
             if kind == FUNCTION_KIND:
                 self._read_function(number, txn, function_in(full), decode_function(record.value))
@@ -154,7 +154,7 @@ class WorkScan:
     def _read_system_key(
         self, number: int, txn: "ReadTransaction", full: bytes, body: bytes
     ) -> bytes:
-        """Returns the key to go on after, which skips all but those of projections."""
+        """Returns the key to continue after, which skips all but those of projections."""
         namespace, _ = names_in(full)
         head = _SYSTEM + namespace + b"\x00" + _PROJECTIONS
         if not full.startswith(head):

@@ -72,7 +72,7 @@ class EntryApplier:
         self._clock = clock
         self._bytes_max = limits.apply_bytes_per_turn
         self._slices = TimeSlicer(clock, _FIRST_SLICES)
-        replica.rests.rest = self._rest
+        replica.yield_points.rest = self._rest
         self._entries: list[Entry] = []
         self._results: list[list[Result]] = []
         self._until = 0.0
@@ -93,12 +93,12 @@ class EntryApplier:
 
     @property
     def is_in_entry(self) -> bool:
-        """Whether an entry rests, and not a long store."""
+        """Whether an entry yields, and not a long store."""
         return self._slices.is_resting and bool(self._entries)
 
     @property
     def has_long_work(self) -> bool:
-        """Whether `run` has to go on with it in the next turn."""
+        """Whether `run` has to continue with it in the next turn."""
         return self._slices.is_resting or (self._replica.has_long_store and not self._must_wait)
 
     def run(self) -> "list[tuple[Entry, list[Result]]]":
@@ -130,13 +130,13 @@ class EntryApplier:
         return [(entries[place], each) for place, each in enumerate(results)]
 
     def drop(self) -> None:
-        """Ends resting work. The replica is unusable then, and its log has the entries."""
+        """Ends suspended work. The replica is unusable then, and its log has the entries."""
         self._slices.drop()
         self._end_large()
 
     def _rest(self) -> None:
         slices = self._slices
-        is_large = self._replica.rests.meter.nbytes > LARGE_ENTRY_BYTES
+        is_large = self._replica.yield_points.meter.nbytes > LARGE_ENTRY_BYTES
         if is_large and not self._is_large and slices.is_inside:
             self._is_large = True
             self._large_entries.append(self)
@@ -162,7 +162,7 @@ class EntryApplier:
 
     def _work(self) -> None:
         entries, replica = self._entries, self._replica
-        replica.rests.meter.nbytes = 0 if entries else replica.unstored_bytes
+        replica.yield_points.meter.nbytes = 0 if entries else replica.unstored_bytes
         if self.disk_full or not entries:
             nbytes = replica.unstored_bytes
             if nbytes > BUFFERED_BYTES_MAX:

@@ -26,7 +26,7 @@ result unchanged.
 def expand_all(
     replica: Replica, expansions: Sequence[Expansion | None] | None, results: list[Result]
 ) -> list[Result]:
-    """The answers to the commands of an entry, made from their stored results."""
+    """The responses to the commands of an entry, made from their stored results."""
     if expansions is None:
         return results
     with replica.view(whole=False) as (txn, _):

@@ -1,6 +1,6 @@
 """Reads that take longer than a slice. Each runs again, in slices, on a copy of the state, so
 entries are applied and stored meanwhile. One that outgrows the memory budget is dropped, and begins
-again when there is room: no half-built reply waits for another."""
+again when there is capacity: no half-built reply waits for another."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.util.memory_budget import MemoryBudget
 
 _RUNNING_MAX: Final = 4
-"""Of a partition. Each has a reply under way, and keeps the store from reusing pages."""
+"""Of a partition. Each has a reply in progress, and keeps the store from reusing pages."""
 MEMORY_WAIT_S = 10.0
 """A read that has found no memory for so long is refused."""
 _RETRIES_MAX: Final = 16
@@ -35,18 +35,18 @@ _RETRIES_MAX: Final = 16
 
 
 class IsLongError(Exception):
-    """Ends the first try of a read."""
+    """Ends the first attempt of a read."""
 
 
 class FirstTry:
-    """Set `until` to None before each read that counts its steps in `rests`."""
+    """Set `until` to None before each read that counts its steps in `yield_points`."""
 
-    __slots__ = ("_clock", "rests", "until")
+    __slots__ = ("_clock", "until", "yield_points")
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.until: float | None = None
-        self.rests = YieldPoints(self._check)
+        self.yield_points = YieldPoints(self._check)
 
     def _check(self) -> None:
         now = self._clock.monotonic()
@@ -80,7 +80,7 @@ class LongRead:
         self.meter = MemoryMeter()
         self.wanted = 0
         self.reply_bytes = 0
-        """What an earlier try has shown that it needs, to run and for its reply."""
+        """What an earlier attempt has shown that it needs, to run and for its reply."""
         self.waits_until = 0.0
 
 
@@ -169,7 +169,7 @@ class LongReads:
             if tries:
                 self._retry_at = 1 + self._retry_at % (len(waiting) - 1)
             read = waiting[self._retry_at if tries else 0]
-            if not memory.has_room_for_reply(read.reply_bytes):
+            if not memory.has_capacity_for_reply(read.reply_bytes):
                 memory.release(read)  # It must not keep others from their turn.
             elif memory.claim_for_read(read, read.wanted, self._clock.monotonic()):
                 waiting.remove(read)
@@ -195,7 +195,7 @@ class LongReads:
 
     def _finish(self, read: LongRead) -> LongRead | None:
         nbytes = bytes_in(read.result)
-        if self._memory.has_room_for_reply(nbytes):
+        if self._memory.has_capacity_for_reply(nbytes):
             return self._end(read, read.result)
         if is_shared(read.code, read.args):
             return self._end(read, NOT_YET)

@@ -1,7 +1,7 @@
 """Delivers the posts of the partitions that this node leads, as a client would.
 
 A row goes only when its target has said that it has the post, and a target skips what it has. So
-the postman needs no state that lasts: that of a new leader begins with the first row.
+the outbox relay needs no state that lasts: that of a new leader begins with the first row.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _AGAIN_S: Final = 0.1
 
 
 class Writer(Protocol):
-    """The part of the dispatcher that the postman uses."""
+    """The part of the dispatcher that the outbox relay uses."""
 
     def write(
         self,
@@ -39,7 +39,7 @@ class Writer(Protocol):
 
 
 class _Route:
-    """The way from one partition to another; one delivery is under way at a time."""
+    """The way from one partition to another; one delivery is in progress at a time."""
 
     def __init__(self, source: int, target: int) -> None:
         self.source = source

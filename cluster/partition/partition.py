@@ -73,7 +73,8 @@ class Partition:
     is_held = False
     """Set for a moment by a cut (`cluster/backup/write_barriers.py`): commands stay queued."""
     is_asleep = False
-    """True while only a message, a call or news of the pulses can give this replica work."""
+    """True while only a message, a call or news of the node heartbeats can give this replica
+    work."""
     commands_applied = 0
     """Commands applied since the node started, for the status document."""
     _apply_due = True
@@ -93,7 +94,7 @@ class Partition:
         snapshots: "Snapshots",
         clock: "Clock",
         limits: "Limits",
-        has_room: Callable[[NodeId], bool] = lambda _peer: True,
+        has_capacity: Callable[[NodeId], bool] = lambda _peer: True,
         transfer_config: TransferConfig | None = None,
         room: ByteBudget | None = None,
         transaction_budget: Budget | None = None,
@@ -113,7 +114,7 @@ class Partition:
             log,
             snapshots,
             clock=clock,
-            has_room=has_room,
+            has_capacity=has_capacity,
             on_complete=lambda incoming: self.on_snapshot(partition_id, incoming),
             config=transfer_config,
         )
@@ -181,7 +182,7 @@ class Partition:
         """Queues a linearizable read."""
         if not self.group.is_leader or self.broken:
             waiter.on_not_leader(self.group.leader if not self.broken else 0)
-        elif not self._reads.has_room:
+        elif not self._reads.has_capacity:
             self.load.refuse(waiter, code, args)
         else:
             self._reads.add(code, args, waiter)
@@ -214,7 +215,7 @@ class Partition:
             waiter.on_not_leader(0)
         elif result:
             waiter.on_result(result)
-        elif self._reads.has_room:
+        elif self._reads.has_capacity:
             self._reads.add_long(code, args, waiter)
             self.is_asleep = False
         else:
@@ -275,10 +276,10 @@ class Partition:
     def tick(self) -> bool:
         """Runs Raft's timers, the timeouts of calls, and work that a follower has postponed; true
         if it needs a turn."""
-        self._apply_due, rests = True, False
+        self._apply_due, yield_points = True, False
         if not self.broken:
             try:
-                rests = self.group.tick()
+                yield_points = self.group.tick()
             except BROKEN as error:
                 self._break(error)
         if self.disk_full:
@@ -288,11 +289,13 @@ class Partition:
         if self._has_long_work:
             self._commands.long_work_at = self._clock.monotonic()
         is_due = self.look_at_time()
-        rests = rests and not (is_due or self.unanswered or self.disk_full or self.is_changing)
-        self.is_asleep = rests and not len(self.waiting) and not len(self.transactions)
+        yield_points = yield_points and not (
+            is_due or self.unanswered or self.disk_full or self.is_changing
+        )
+        self.is_asleep = yield_points and not len(self.waiting) and not len(self.transactions)
         if self.is_asleep and self.replica.notifier.flags and self.group.is_leader:
             self.is_asleep = self.replica.events_due_ms > self.stamps.now_ms() + _AWAKE_MS
-        return not rests
+        return not yield_points
 
     def before_sync(self, *, may_propose: bool = True) -> None:
         """Proposes queued commands and lets the Raft group decide what to send."""
@@ -357,7 +360,7 @@ class Partition:
 
     @property
     def leads_long_work(self) -> bool:
-        """Whether calls wait for work that goes on here in slices."""
+        """Whether calls wait for work that continues here in slices."""
         return not self.is_asleep and self.group.is_leader and self._has_long_work
 
     def long_work_cause(self) -> tuple[Waiter, int] | None:
@@ -366,9 +369,9 @@ class Partition:
             return self._rounds.cause()
         if not self.applying.is_in_entry:
             return None
-        rests = self.replica.rests
-        waiter = self._commands.waiter_at(self.replica.applied_index + 1, rests.command)
-        return None if waiter is None else (waiter, rests.position)
+        yield_points = self.replica.yield_points
+        waiter = self._commands.waiter_at(self.replica.applied_index + 1, yield_points.command)
+        return None if waiter is None else (waiter, yield_points.position)
 
     @property
     def _has_long_work(self) -> bool:
@@ -392,7 +395,7 @@ class Partition:
 
     @property
     def unanswered(self) -> int:
-        """Number of commands and reads that have no answer yet."""
+        """Number of commands and reads that have no response yet."""
         return len(self._commands) + self._reads.waiting
 
     @property
@@ -469,7 +472,7 @@ class Partition:
                     self.space.note_applied(proposed.commands, answers)
                 for place, waiter in enumerate(proposed.waiters):
                     waiter.on_result(answers[place])
-        # After the answers: an entry may have data for a call that an earlier one left waiting.
+        # After the responses: an entry may have data for a call that an earlier one left waiting.
         self.waiting.wake(self.replica.take_touched())
         if self.replica.timers_due_ms <= self.replica.stamp_ms:
             # One entry runs a limited number of timers: propose the next entry at once.
@@ -544,7 +547,7 @@ class Partition:
 
     def retire(self, why: str) -> None:
         """Stops this replica: it serves no requests and sends nothing any more."""
-        self.broken, self.is_asleep = why, False  # The next pulse must omit it.
+        self.broken, self.is_asleep = why, False  # The next node heartbeat must omit it.
         self.transfer.close()
         self.applying.drop()
         self.replica.thaw()  # Another thread may close its store next.
@@ -564,7 +567,7 @@ class Partition:
             self.retire("the node is stopping")
 
     def _break(self, error: BaseException) -> None:
-        """Stops this replica after an error; the node and its other partitions go on."""
+        """Stops this replica after an error; the node and its other partitions continue."""
         if isinstance(error, CorruptState):
             self.damage = str(error)
         self.retire(tell_of(self.partition_id, error, self.replica.failure))

@@ -59,7 +59,7 @@ class Proposer:
         """Whether `run` has something to do now."""
         staging = self._commands.staging
         if staging is not None:
-            return staging.has_room
+            return staging.has_capacity
         if self._replica.is_degraded and not self._may_screen:
             return False
         if self._commands.scripted:

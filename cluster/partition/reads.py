@@ -56,7 +56,7 @@ _OVERLAY_BUGS: Final = (*BUGS, AssertionError, CorruptState, RuntimeError, Store
 _READS_PER_TURN: Final = 512
 _BYTES_PER_TURN: Final = 4 << 20
 _ANSWER_S: Final = 0.02
-"""Limits of one turn: reads, bytes of answers, and time. Other partitions and the sockets come
+"""Limits of one turn: reads, bytes of responses, and time. Other partitions and the sockets come
 next."""
 
 
@@ -144,7 +144,7 @@ class _UnconfirmedReads:
 
 
 class PartitionReads:
-    """The reads of one partition. `waiting` counts those that have no answer yet."""
+    """The reads of one partition. `waiting` counts those that have no response yet."""
 
     def __init__(
         self,
@@ -168,7 +168,7 @@ class PartitionReads:
         self._replica = replica
         self._stamps = stamps
         self._clock = clock
-        self._pace = AdaptiveQueueLimit.of(limits)
+        self._queue_limit = AdaptiveQueueLimit.of(limits)
         self._new: list[_Read] = []
         self._asked: dict[int, _UnconfirmedReads] = {}
         self._confirmed: list[_ConfirmedReads] = []
@@ -180,9 +180,9 @@ class PartitionReads:
         """Number of waiting calls of each transaction."""
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Whether one more read may wait."""
-        return self._pace.allows(self.waiting)
+        return self._queue_limit.allows(self.waiting)
 
     def add(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
         self.waiting += 1
@@ -266,7 +266,7 @@ class PartitionReads:
             is_due = each.applied_at <= applied or (answers_all and not each.by_stamp)
             (due if is_due else later).append(each)
         rest: list[_ConfirmedReads] = []
-        new = len(self._new)  # An answer adds one if the level forbids a transaction's commit.
+        new = len(self._new)  # A response adds one if the level forbids a transaction's commit.
         if due:
             self._confirmed = later
             rest = self._answer(due)
@@ -298,11 +298,11 @@ class PartitionReads:
             self.waiting -= 1
         return is_cancelled
 
-    def _run_long(self, read: LongRead, rests: "YieldPoints") -> None:
-        with self._replica.copy(rests) as txn, suppress(ClockBehindError):
+    def _run_long(self, read: LongRead, yield_points: "YieldPoints") -> None:
+        with self._replica.copy(yield_points) as txn, suppress(ClockBehindError):
             now_ms = None if read.by_stamp else self._stamps.now_ms()
             view = self._view(txn, self._replica.stamp_ms, now_ms)
-            view.rests = rests
+            view.yield_points = yield_points
             read.result = self.query(view, read.code, read.args)
 
     def refuse_lost(self) -> None:
@@ -346,13 +346,13 @@ class PartitionReads:
         due_ms = replica.timers_due_ms
         view = View(txn, stamp_ms, now_ms, due_ms, level=replica.level, recent=replica.recent)
         view.partition, view.partition_count = self._partition_id, replica.partition_count
-        view.rests = self._first_try.rests
+        view.yield_points = self._first_try.yield_points
         view.meter, view.quotas = replica.meter, replica.quotas
         view.applied_index = replica.applied_index
         return view
 
     def query(self, view: View, code: int, args: Sequence[object]) -> Result:
-        """Runs one query. Reads change nothing, so a bug costs only this answer, not the
+        """Runs one query. Reads change nothing, so a bug costs only this response, not the
         replica."""
         try:
             run = READS[code].run
@@ -428,15 +428,15 @@ class PartitionReads:
                         self.served += 1
                         _tell_call(read.waiter, result)
                 if each.waiting:
-                    self._pace.done(each.waiting, 0, self._clock.monotonic() - each.asked_at)
+                    self._queue_limit.done(each.waiting, 0, self._clock.monotonic() - each.asked_at)
         return []
 
     def _defers(self, read: _Read, nbytes: int, by_stamp: bool) -> bool:
-        """False if a large result may be delivered. Only Redis clients wait for room: the others
-        retry after a refusal."""
+        """False if a large result may be delivered. Only Redis clients wait for capacity: the
+        others retry after a refusal."""
         if is_shared(read.code, read.args):
             self._tell([read], partial(_tell_call, result=NOT_YET))
-        elif read.call is not None or self._memory.has_room_for_reply(nbytes):
+        elif read.call is not None or self._memory.has_capacity_for_reply(nbytes):
             return False
         elif read.code == REDIS_READ:
             later = LongRead(read.code, read.args, read.waiter, by_stamp)

@@ -19,7 +19,7 @@ from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
 from cluster.state.parts import drop_parts, join_parts, joined_bytes, stage_part
 from cluster.state.store import LATER_TABLES, Table, verified_reads, verified_writes
-from cluster.state.yield_points import NO_RESTS, YieldPoints
+from cluster.state.yield_points import NO_YIELD_POINTS, YieldPoints
 from cluster.storage.lmdb_errors import DISK_ERRORS
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.pending_changes import saves_space
@@ -56,7 +56,7 @@ UNSTORED_BYTES_MAX = 8 << 20
 """Limit of applied changes kept in memory; a `StoreThrottle` lowers it where storing them is
 slow."""
 LONG_STORE_BYTES = 10 << 20
-"""More changes, which only a large entry leaves, are stored with rests."""
+"""More changes, which only a large entry leaves, are stored with yield points."""
 UNSTORABLE_BYTES_MAX: Final = 64 << 20
 """Of changes that a degraded replica keeps in memory, because damage prevents their store."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
@@ -172,9 +172,9 @@ class Replica:
         """Size of the changes that were stored since the last checkpoint began."""
         self._flushed_index = self._finished_index = machine.applied_index
         self._reading = ExitStack()
-        self.rests = machine.context.rests
+        self.yield_points = machine.context.yield_points
         """While `apply` or `store` rests, the state must not be read."""
-        self._changes = Overlay(self._begin_read(), self.rests)
+        self._changes = Overlay(self._begin_read(), self.yield_points)
         self._frozen: Iterator[str] | None = None
         self._freeze_at = 0
         self._freezing = ExitStack()
@@ -403,18 +403,20 @@ class Replica:
         self._usable = False
         try:
             self._changes.write_late()  # They count for the pace, and the store can still be read.
-            self.meter.before_store(self._changes, self.rests if self.has_long_store else NO_RESTS)
+            self.meter.before_store(
+                self._changes, self.yield_points if self.has_long_store else NO_YIELD_POINTS
+            )
         except Exception as error:
             self._fail_to_store(_reported(self._store, error))
         # Yields would count as the time of the store.
         is_long, nbytes = self.has_long_store, self.unstored_bytes
-        pace, rests = (None, self.rests) if is_long else (self._pace, NO_RESTS)
+        pace, yield_points = (None, self.yield_points) if is_long else (self._pace, NO_YIELD_POINTS)
         if pace is not None:
             pace.begin()
         # An open read transaction would keep LMDB from reusing free pages.
         self._reading.close()
         try:
-            self._write(rests)
+            self._write(yield_points)
         except StoreFull:
             self._changes.move_to(self._begin_read())
             self._usable = True
@@ -435,18 +437,18 @@ class Replica:
         self.meter.stored(self.stored_index)
         self.uncheckpointed_bytes += nbytes
         if is_long:
-            self._changes.release(rests)
+            self._changes.release(yield_points)
         self._changes.begin_anew(self._begin_read())
         if pace is not None:
             pace.stored(nbytes)
         self._usable = True
         self._merge()
 
-    def _write(self, rests: YieldPoints) -> None:
+    def _write(self, yield_points: YieldPoints) -> None:
         store, changes = self._store, self._changes
         try:
             with store.write() as txn:
-                changes.write_to(CountedWrites(verified_writes(txn), self.progress), rests)
+                changes.write_to(CountedWrites(verified_writes(txn), self.progress), yield_points)
         except StoreFull as error:
             if isinstance(error, MapFull) or self.is_degraded or self.level < PENDING_CHANGES:
                 raise
@@ -454,9 +456,9 @@ class Replica:
                 raise
         else:
             return
-        if rests is NO_RESTS:
-            rests = YieldPoints(self.progress.on_step)
-        store.write_pending(changes, rests)
+        if yield_points is NO_YIELD_POINTS:
+            yield_points = YieldPoints(self.progress.on_step)
+        store.write_pending(changes, yield_points)
 
     def _merge(self) -> None:
         """Advances the merge of pending changes, if any. Raises `StoreFull` unless that ends it."""
@@ -531,11 +533,11 @@ class Replica:
         return _ReadScope(self._store.read(), self._changes, self._machine.stamp_ms)
 
     @contextmanager
-    def copy(self, rests: YieldPoints) -> Generator[ReadTransaction]:
+    def copy(self, yield_points: YieldPoints) -> Generator[ReadTransaction]:
         """The applied state, as `view(whole=False)`, for a block during which entries are applied
         and stored."""
         with self.view(whole=False):
-            yield self._changes.copy(rests)
+            yield self._changes.copy(yield_points)
 
     def digest(self) -> str:
         """A digest of the whole state: equal on replicas with the same applied index."""
@@ -569,10 +571,10 @@ class Replica:
         if kind == COMMANDS_KIND:
             return data[1:]
         if kind == JOIN_KIND:
-            self.rests.meter.nbytes += _JOIN_COPIES * joined_bytes(self._changes, data[1:])
-            self.rests.offer()
+            self.yield_points.meter.nbytes += _JOIN_COPIES * joined_bytes(self._changes, data[1:])
+            self.yield_points.offer()
             payload = join_parts(self._changes, data[1:])
-            self.rests.offer()
+            self.yield_points.offer()
             return payload
         if kind == PART_KIND:
             stage_part(self._changes, data[1:])

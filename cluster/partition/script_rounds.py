@@ -1,7 +1,7 @@
 """Runs a leader's rounds of scripts; see `cluster/primitives/redis/scripts/rounds.py`.
 
-A round runs in slices, so heartbeats, reads and other partitions go on during a long script. It may
-rest within a scan: the replica must not store meanwhile.
+A round runs in slices, so heartbeats, reads and other partitions continue during a long script. It
+may rest within a scan: the replica must not store meanwhile.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.partition.reads import BUGS, DAMAGED_ROW, Waiter
 from cluster.partition.slices import TimeSlicer
 from cluster.partition.waiting_commands import Batch, sender_of
-from cluster.state.yield_points import NO_RESTS
+from cluster.state.yield_points import NO_YIELD_POINTS
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class ScriptRounds:
         """The result of the request after those, if it has met a bug or damage."""
         self._clock = clock
         self._began_at = 0.0
-        self._rests = NO_RESTS
+        self._yield_points = NO_YIELD_POINTS
         self._requests_max = _REQUESTS_MAX
 
     @property
@@ -115,9 +115,9 @@ class ScriptRounds:
                 slices.resume() if slices.is_resting else slices.start(partial(self._run, txn))
             )
         if not is_done:
-            if not self._claim(max(self._wanted, self._rests.meter.nbytes)):
+            if not self._claim(max(self._wanted, self._yield_points.meter.nbytes)):
                 self.drop()
-                self._wanted = 2 * self._rests.meter.nbytes
+                self._wanted = 2 * self._yield_points.meter.nbytes
             return None
         if self._wanted or self._has_claim:
             self._release()
@@ -132,7 +132,7 @@ class ScriptRounds:
         self._memory.release(self)
 
     def drop(self) -> None:
-        """Ends the round under way, if any, without a trace."""
+        """Ends the round in progress, if any, without a trace."""
         if self._slices.is_resting:
             self.has_lost_work = True
             self._slices.drop()
@@ -140,8 +140,10 @@ class ScriptRounds:
             self._release()
 
     def cause(self) -> tuple[Waiter, int]:
-        """The request at which the round rests, and the position of its running command."""
-        return sender_of(self.commands.scripted[len(self._effects)].waiter), self._rests.position
+        """The request at which the round yields, and the position of its running command."""
+        return sender_of(
+            self.commands.scripted[len(self._effects)].waiter
+        ), self._yield_points.position
 
     def withdraw(self, waiter: Waiter) -> Waiter | None:
         """As `WaitingCommands.remove`, for a request with scripts. One that began without a long
@@ -164,7 +166,7 @@ class ScriptRounds:
         self._effects, self._nbytes = [], 0
         self._failure, commands = (), self.commands
         current = self._replica.begin_round(txn, self.stamp_ms, self._slices.rest)
-        self._rests = current.rests
+        self._yield_points = current.yield_points
         most, self._requests_max = self._requests_max, _REQUESTS_MAX
         for scripted in list(islice(commands.scripted, most)):
             if self.space is not None:
@@ -181,15 +183,15 @@ class ScriptRounds:
                 self._failure = DAMAGED_ROW
                 return
             self._nbytes = current.nbytes
-            has_room = commands.has_room_for(len(self._effects), current.nbytes)
-            if current.is_over or self.has_rested or not has_room:
+            has_capacity = commands.has_capacity_for(len(self._effects), current.nbytes)
+            if current.is_over or self.has_rested or not has_capacity:
                 return
 
     def _batch(self) -> Batch:
         commands, batch = self.commands, Batch([], [], 0)
         for effects in self._effects:
             commands.move_scripted(batch, effects)
-        self._effects, self._rests = [], NO_RESTS
+        self._effects, self._yield_points = [], NO_YIELD_POINTS
         if self._failure:
             commands.drop_scripted().on_result(self._failure)
         if not self.has_rested:

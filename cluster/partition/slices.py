@@ -1,4 +1,4 @@
-"""Runs work that may be long in slices: it returns to the turn from any depth, and goes on later.
+"""Runs work that may be long in slices: it returns to the turn from any depth, and continues later.
 
 The work runs in a greenlet. A thread keeps its idle ones, so short work pays for two switches only.
 """
@@ -32,7 +32,7 @@ class TimeSlicer:
         self._clock = clock
         self._first_slices = first_slices
         self._until: float | None = None
-        """None until the work offers to rest, so that short work reads no clock."""
+        """None until the work offers to yield, so that short work reads no clock."""
         self._worker: greenlet | None = None
         self.is_resting = False
         self.has_rested = False
@@ -62,7 +62,7 @@ class TimeSlicer:
         return self._end_slice(worker, _idle_workers())
 
     def drop(self) -> None:
-        """Ends resting work, if any, by raising `GreenletExit` in it."""
+        """Ends suspended work, if any, by raising `GreenletExit` in it."""
         worker, self._worker = self._worker, None
         if self.is_resting and worker is not None:
             self.is_resting = False

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.snapshot")
 
 _OFFER_AGAIN_S = 1.0
-"""The offer is repeated when an answer is overdue by so long."""
+"""The offer is repeated when a response is overdue by so long."""
 _JITTER_S = 0.01
 
 
@@ -47,7 +47,7 @@ class TransferConfig(NamedTuple):
 
 class _Window:
     """Doubles with each round trip until pieces queue up on the way, and shrinks while they do:
-    the link also carries entries and pulses, which would wait behind them."""
+    the link also carries entries and node heartbeats, which would wait behind them."""
 
     __slots__ = ("_config", "_fastest_s", "_sent", "nbytes")
 
@@ -89,7 +89,7 @@ class _OutgoingTransfer:
 
 
 class SnapshotSender:
-    """The leader's side. `has_room` tells whether the connection to a peer can take more data
+    """The leader's side. `has_capacity` tells whether the connection to a peer can take more data
     now."""
 
     def __init__(
@@ -99,7 +99,7 @@ class SnapshotSender:
         snapshots: Snapshots,
         *,
         clock: Clock,
-        has_room: Callable[[NodeId], bool],
+        has_capacity: Callable[[NodeId], bool],
         config: TransferConfig,
     ) -> None:
         self.wants_snapshot = False
@@ -108,7 +108,7 @@ class SnapshotSender:
         self._log = log
         self._snapshots = snapshots
         self._clock = clock
-        self._has_room = has_room
+        self._has_capacity = has_capacity
         self._config = config
         self._sending: dict[NodeId, _OutgoingTransfer] = {}
         self.starts: dict[NodeId, int] = {}
@@ -142,7 +142,7 @@ class SnapshotSender:
         return outgoing
 
     def on_reply(self, peer: NodeId, fields: list[object]) -> None:
-        """Handles a follower's answer, which has the offset it wants next."""
+        """Handles a follower's response, which has the offset it wants next."""
         reply = messages.decode_snapshot_reply(fields)
         sending = self._sending.get(peer)
         if sending is None or reply.last_index != sending.source.info.last_index:
@@ -195,7 +195,7 @@ class SnapshotSender:
             sending.answered is not None
             and sending.next < size
             and sending.next - sending.answered < sending.window.nbytes
-            and self._has_room(peer)
+            and self._has_capacity(peer)
         ):
             outgoing.append(self._piece(peer, sending, self._config.piece_bytes))
             sending.window.sent(sending.next, now)
@@ -311,7 +311,7 @@ class SnapshotTransfer:
         snapshots: Snapshots,
         *,
         clock: Clock,
-        has_room: Callable[[NodeId], bool],
+        has_capacity: Callable[[NodeId], bool],
         on_complete: Callable[[IncomingSnapshot], None],
         config: TransferConfig | None = None,
     ) -> None:
@@ -321,7 +321,7 @@ class SnapshotTransfer:
             log,
             snapshots,
             clock=clock,
-            has_room=has_room,
+            has_capacity=has_capacity,
             config=config or TransferConfig(),
         )
         self._receiver = SnapshotReceiver(group, snapshots, on_complete)

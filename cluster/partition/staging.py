@@ -38,7 +38,7 @@ class StagedBatch:
         self._index = group.last_index
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         return self._group.last_index - self._group.commit_index < _WINDOW
 
     @property
@@ -50,7 +50,7 @@ class StagedBatch:
         """Proposes what the window allows; returns the position of the JOIN entry if that was among
         it. Raises what `RaftGroup.propose` raises."""
         while self._at < len(self._payload):
-            if not self.has_room:
+            if not self.has_capacity:
                 return None
             part = self._payload[self._at : self._at + PART_BYTES]
             self._index = self._group.propose(numbered(self._count, part), PART_KIND).index

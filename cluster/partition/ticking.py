@@ -1,11 +1,11 @@
-"""Gives ticks to the partitions that are awake, and sends this node's pulses."""
+"""Gives ticks to the partitions that are awake, and sends this node's heartbeats."""
 
 from threading import get_ident
 from typing import TYPE_CHECKING, Final
 
 from cluster.peers.packing import pack_message
-from cluster.raft.heartbeats import PULSE_S, NodeHeartbeats
-from cluster.raft.messages import PROBE, PROBE_REPLY, PULSE
+from cluster.raft.heartbeats import NODE_HEARTBEAT_S, NodeHeartbeats
+from cluster.raft.messages import NODE_HEARTBEAT, PROBE, PROBE_REPLY
 
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
@@ -24,24 +24,24 @@ class Ticker:
     def __init__(
         self,
         partitions: "dict[int, Partition]",
-        pulses: NodeHeartbeats,
+        node_heartbeats: NodeHeartbeats,
         turns: "SyncSendLoop",
         network: "Network",
         clock: "Clock",
     ) -> None:
         self._partitions = partitions
-        self._pulses = pulses
+        self._node_heartbeats = node_heartbeats
         self._turns = turns
         self._network = network
         self._clock = clock
         self._ticked_at = self._pulsed_at = self._woke_at = clock.monotonic()
         self._kept_alive_at = self._pulsed_at
         self._thread = 0
-        """That of the event loop, from the first pulse on."""
-        self._pulse = b""
-        self._pulse_of = self._idle_of = -1
-        """The count of turns when the pulse was made, and when all partitions were idle. Both hold
-        until the next turn, or until all partitions are woken."""
+        """That of the event loop, from the first node heartbeat on."""
+        self._node_heartbeat = b""
+        self._node_heartbeat_of = self._idle_of = -1
+        """The count of turns when the node heartbeat was made, and when all partitions were idle.
+        Both hold until the next turn, or until all partitions are woken."""
 
     @property
     def is_idle(self) -> bool:
@@ -51,22 +51,25 @@ class Ticker:
                 if not partition.is_asleep and not self._waits_for_nothing(partition):
                     return False
             self._idle_of = self._turns.count
-        return not self._pulses.is_waiting
+        return not self._node_heartbeats.is_waiting
 
-    def pulse(self) -> None:
+    def node_heartbeat(self) -> None:
         """Tells the peers which groups this node leads, if that is due."""
         now = self._clock.monotonic()
-        if now < self._pulsed_at + PULSE_S or not self._pulses.peers:
+        if now < self._pulsed_at + NODE_HEARTBEAT_S or not self._node_heartbeats.peers:
             return
         self._pulsed_at = self._kept_alive_at = now
         self._thread = get_ident()
-        if self._pulse_of != self._turns.count:
-            self._pulse, self._pulse_of = self._new_pulse(), self._turns.count
-        self._send_pulse()
+        if self._node_heartbeat_of != self._turns.count:
+            self._node_heartbeat, self._node_heartbeat_of = (
+                self._new_node_heartbeat(),
+                self._turns.count,
+            )
+        self._send_node_heartbeat()
 
     def keep_alive(self) -> None:
-        """Repeats the last pulse if the next is overdue. It changes no replica, so it may be called
-        in the middle of any work."""
+        """Repeats the last node heartbeat if the next is overdue. It changes no replica, so it may
+        be called in the middle of any work."""
         now = self._clock.monotonic()
         is_due = self._kept_alive_at + _OVERDUE_S <= now < self._pulsed_at + BUSY_MAX_S
         if not is_due or get_ident() != self._thread:
@@ -75,7 +78,7 @@ class Ticker:
         for partition in self._partitions.values():
             if partition.serves:
                 self._keep_leader(partition.group)
-        self._send_pulse()
+        self._send_node_heartbeat()
 
     def _keep_leader(self, group: "RaftGroup") -> None:
         """A leader steps down unless its probes are answered. So a busy one asks, and a busy
@@ -84,33 +87,33 @@ class Ticker:
         if group.is_leader:
             for node in group.members.peers:
                 self._network.send_packed(node, pack_message([PROBE, number, group.term, 0]))
-        elif self._pulses.vouches(group.leader, number, group.term):
+        elif self._node_heartbeats.vouches(group.leader, number, group.term):
             reply: list[object] = [PROBE_REPLY, number, group.term, 0]
             if group.config.replica_number:
                 reply.append(group.config.replica_number)
             self._network.send_packed(group.leader, pack_message(reply))
 
-    def _send_pulse(self) -> None:
-        for node in self._pulses.peers:
-            self._network.send_packed(node, self._pulse)
+    def _send_node_heartbeat(self) -> None:
+        for node in self._node_heartbeats.peers:
+            self._network.send_packed(node, self._node_heartbeat)
         self._network.flush()
 
-    def _new_pulse(self) -> bytes:
-        pulse: list[object] = [PULSE]
+    def _new_node_heartbeat(self) -> bytes:
+        node_heartbeat: list[object] = [NODE_HEARTBEAT]
         for partition in self._partitions.values():
             if partition.group.is_leader and not partition.broken:
-                pulse.append(partition.partition_id)
-                pulse.append(partition.group.term)
-        return pack_message(pulse)
+                node_heartbeat.append(partition.partition_id)
+                node_heartbeat.append(partition.group.term)
+        return pack_message(node_heartbeat)
 
     def tick(self) -> None:
-        now, pulses = self._clock.monotonic(), self._pulses
-        pulses.pass_time(now, now - self._ticked_at)
+        now, node_heartbeats = self._clock.monotonic(), self._node_heartbeats
+        node_heartbeats.pass_time(now, now - self._ticked_at)
         self._ticked_at = now
-        wakes_all = pulses.has_news or now >= self._woke_at + _SLEEP_S
+        wakes_all = node_heartbeats.has_news or now >= self._woke_at + _SLEEP_S
         if wakes_all:
-            pulses.has_news, self._woke_at = False, now
-            self._pulse_of = self._idle_of = -1
+            node_heartbeats.has_news, self._woke_at = False, now
+            self._node_heartbeat_of = self._idle_of = -1
         for partition in self._partitions.values():
             if (wakes_all or not partition.is_asleep) and partition.takes_part and partition.tick():
                 self._turns.request(partition)

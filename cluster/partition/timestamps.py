@@ -1,8 +1,8 @@
 """The timestamps that a leader writes into its log entries.
 
 Expiry, leases and delays depend on these timestamps alone, so they must never go back. While the
-last known timestamp is ahead of the leader's wall clock, time goes on from it at half speed: leases
-and delays still end, and after twice the difference the time is right again.
+last known timestamp is ahead of the leader's wall clock, time continues from it at half speed:
+leases and delays still end, and after twice the difference the time is right again.
 """
 
 from typing import Final

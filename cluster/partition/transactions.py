@@ -206,7 +206,7 @@ class Transactions:
             if known_answer is None:
                 known_answer = self._do(entry, view, cast("Sequence[Item]", args[5]))
                 if session and known_answer[0] == 0:
-                    # One answer per operation at most: a refused one had no effect and can run
+                    # One response per operation at most: a refused one had no effect and can run
                     # again.
                     entry.answers[session, sequence] = known_answer
         except _TooMuchError:
@@ -214,7 +214,7 @@ class Transactions:
         return known_answer
 
     def needs_no_read(self, args: Sequence[object]) -> bool:
-        """Whether the answer to a call depends on nothing in the state: it needs no read index
+        """Whether the response to a call depends on nothing in the state: it needs no read index
         then.
 
         If this replica has lost leadership without knowing it, the call is lost with its
@@ -287,12 +287,12 @@ class Transactions:
             return _TOO_LARGE
         if not self._budget.room.has(size + _OPERATION_BYTES):
             return _NO_ROOM
-        sight = _KeyView(entry, view, cast(bytes, operation[2]))
-        written = -sight.written
-        result = sight.do(operation)
+        key_view = _KeyView(entry, view, cast(bytes, operation[2]))
+        written = -key_view.written
+        result = key_view.do(operation)
         if result[0] != 0:
             return _without_own_version(result)
-        written += sight.written
+        written += key_view.written
         if entry.written + written > WRITTEN_MAX:
             raise _TooMuchError
         entry.operations.append(tuple(operation))
@@ -371,10 +371,10 @@ def partition_of_id(txn_id: int) -> int:
 
 
 def _outcome(view: View, namespace: bytes, txn_id: int, recalled: Result | None) -> Result:
-    """The answer to the commit of a transaction that is not open.
+    """The response to the commit of a transaction that is not open.
 
-    Outcomes are deleted by the applied time, which a clock can move on between two tries. So only
-    the session can prove that no earlier try has committed: `recalled` is what it knows.
+    Outcomes are deleted by the applied time, which a clock can move on between two attempts. So
+    only the session can prove that no earlier attempt has committed: `recalled` is what it knows.
     """
     known = read_outcome(view.txn, txn_id)
     if known is not None:

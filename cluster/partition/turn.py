@@ -11,7 +11,7 @@ A turn handles everything that has arrived since the last one:
     7  answer clients
 
 A fast disk is synced on the event loop. A slow one, or much data, is synced in a thread: steps 4
-to 7 follow when it returns, and meanwhile turns go on with work that needs no disk.
+to 7 follow when it returns, and meanwhile turns continue with work that needs no disk.
 """
 
 import logging
@@ -136,7 +136,7 @@ class SyncSendLoop:
         self._executor = executor
         self.policy = SyncPolicy()
         self.on_answered: Callable[[], None] | None = None
-        """Called at the end of a turn, to write its answers before the event loop polls again."""
+        """Called at the end of a turn, to write its responses before the event loop polls again."""
         self.count = 0
         """Turns so far."""
 

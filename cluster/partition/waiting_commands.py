@@ -87,7 +87,7 @@ class ProposedCommands:
         self.commands = batch.commands
         self.waiters = batch.waiters
         self.expansions = expansions
-        """For results that are stored in a short form: how to make the answer."""
+        """For results that are stored in a short form: how to make the response."""
         self.nbytes = nbytes
         self.at = at
         self.waiting = waiting
@@ -130,7 +130,7 @@ class WaitingCommands:
         self._limits = limits
         self._clock = clock
         self._room = room
-        self._pace = AdaptiveQueueLimit.of(limits)
+        self._queue_limit = AdaptiveQueueLimit.of(limits)
         self.load = Load()
         self._queue: list[Command] = []
         self._waiters: list[Waiter] = []
@@ -140,7 +140,7 @@ class WaitingCommands:
         self.defers = False
         self.deferred: dict[Waiter, ScriptCommand] = {}
         """Redis commands that have come during a long entry. In the log they would wait as long,
-        and could not be withdrawn. Other commands go on: a lease's renewal needs its time."""
+        and could not be withdrawn. Other commands continue: a lease's renewal needs its time."""
         self._scripted_bytes = 0
         """Of `scripted` and `deferred`."""
         self.long_work_at = -inf
@@ -187,7 +187,7 @@ class WaitingCommands:
         else:
             size += work_of(command) + _OVERHEAD_BYTES
             nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + size
-            if not self._pace.allows(len(self), nbytes) or not self._room.has(size):
+            if not self._queue_limit.allows(len(self), nbytes) or not self._room.has(size):
                 return False
         self._room.take(size)
         if is_scripted(command):
@@ -209,7 +209,7 @@ class WaitingCommands:
         the partition is idle, and then refuse all other commands."""
         fits = not self._large_bytes or self._large_bytes + size <= self._limits.partition_bytes_max
         nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + paced
-        return fits and self._room.has_large(size) and self._pace.allows(len(self), nbytes)
+        return fits and self._room.has_large(size) and self._queue_limit.allows(len(self), nbytes)
 
     def count_large(self, nbytes: int) -> None:
         self._large_bytes += nbytes
@@ -265,7 +265,7 @@ class WaitingCommands:
         self._queue, self._waiters, self._sizes, self._queue_bytes = [], [], [], 0
         return Batch(commands, waiters, nbytes)
 
-    def has_room_for(self, count: int, nbytes: int) -> bool:
+    def has_capacity_for(self, count: int, nbytes: int) -> bool:
         """Whether so many effects, of so many bytes, may get another one, whose size is unknown."""
         limits = self._limits
         return count < limits.batch_commands_max and 4 * nbytes < limits.batch_bytes_max
@@ -336,7 +336,7 @@ class WaitingCommands:
         self._in_log_bytes -= proposed.nbytes
         self._room.give(proposed.nbytes)
         took_s = self._clock.monotonic() - proposed.at
-        self._pace.done(proposed.waiting, proposed.waiting_bytes, took_s)
+        self._queue_limit.done(proposed.waiting, proposed.waiting_bytes, took_s)
         self.load.answered += len(proposed.waiters)
         self.load.waited_s += len(proposed.waiters) * took_s
         return proposed

@@ -41,7 +41,7 @@ class Identity(NamedTuple):
     """Above 0 if the data directory was created to replace a lost one; the highest generation is
     valid."""
     founding_digest: str = ""
-    """32 hex digits for the founding configuration without the secret. Told only under TLS."""
+    """32 hex digits for the bootstrap configuration without the secret. Told only under TLS."""
     is_new: bool = False
     """Nobody has confirmed its cluster id yet, so it takes over that of others. Told only under
     TLS."""

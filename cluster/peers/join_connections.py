@@ -1,6 +1,6 @@
 """Connections of a node that has no id yet: it proves the secret, asks once, and hangs up.
 
-A guest presents the node id 0. It never becomes a peer: nothing but its answer is sent to it, and
+A guest presents the node id 0. It never becomes a peer: nothing but its response is sent to it, and
 only its first message is read.
 """
 
@@ -24,7 +24,7 @@ VISIT_S: Final = 10.0
 _LIMITS: Final = LinkLimits(DEFAULT_FRAME_BYTES_MAX, DEFAULT_FRAME_BYTES_MAX, 1)
 
 OnGuest = Callable[[Identity, Message, Callable[[Message], None]], None]
-"""Gets a guest's identity, its question, and what sends the answer."""
+"""Gets a guest's identity, its question, and what sends the response."""
 
 
 class IncomingJoin:
@@ -49,7 +49,7 @@ class IncomingJoin:
 
 
 class OutgoingJoin:
-    """The asking side. After `ask`, `link` tells why there is no answer."""
+    """The asking side. After `ask`, `link` tells why there is no response."""
 
     def __init__(
         self, identity: Identity, secret: bytes | None, question: Message, rejections: int = 0

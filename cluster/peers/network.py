@@ -180,7 +180,7 @@ class PeerNetwork:
         link = self._links.get(node_id)
         return link is not None and not link.closing
 
-    def has_room(self, node_id: int) -> bool:
+    def has_capacity(self, node_id: int) -> bool:
         """Whether little is queued for the peer, so that it can take messages that may wait.
 
         The rest of the space is left for messages that cannot wait. This also keeps heartbeats from

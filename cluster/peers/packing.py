@@ -46,7 +46,7 @@ def pack_value(value: object) -> bytes:
 
 
 def release_buffer() -> None:
-    """Call it after a large message: a packer keeps the room of its largest one."""
+    """Call it after a large message: a packer keeps the capacity of its largest one."""
     _packers[0] = _new_pack()
 
 

@@ -1,4 +1,5 @@
-"""Sends large messages in parts, so that pulses and the messages of Raft pass them. No I/O."""
+"""Sends large messages in parts, so that node heartbeats and the messages of Raft pass them. No
+I/O."""
 
 from collections import deque
 from collections.abc import Iterator

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 def checked_rows(
     txn: ReadTransaction, after: tuple[int, bytes] = (0, b"")
 ) -> Iterator[tuple[int, bytes]]:
-    """Yields table and key of each row that is intact, from which a later call can go on. Raises
+    """Yields table and key of each row that is intact, from which a later call can continue. Raises
     `CorruptState`.
 
     A store's own transaction also has its pages checked, and damage cannot crash the process. Only

@@ -32,7 +32,7 @@ from cluster.state.checksum import corrupt
 from cluster.state.context import BaseContext
 from cluster.state.recent import MOVED
 from cluster.state.store import Table
-from cluster.state.yield_points import NO_RESTS
+from cluster.state.yield_points import NO_YIELD_POINTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Sequence
@@ -60,7 +60,6 @@ class Context(BaseContext):
         "expiry",
         "fresh_entries",
         "functions",
-        "graves",
         "groups",
         "is_backfilling",
         "is_indexing",
@@ -78,6 +77,7 @@ class Context(BaseContext):
         "quotas",
         "redis_work",
         "streams",
+        "tombstones",
     )
 
     def __init__(self, partition: int = 0, partition_count: int = 1) -> None:
@@ -92,7 +92,7 @@ class Context(BaseContext):
         )
         self.expiry = ExpiryIndex()
         self.bounds = HistoryLimits()
-        self.graves = Tombstones()
+        self.tombstones = Tombstones()
         self.ledger = KeyAccounting()
         self.outcomes = Outcomes()
         self.queues: Objects[Queue] = Objects(decode_queue)
@@ -133,11 +133,11 @@ class Context(BaseContext):
     def due_ms(self) -> int:
         if self.is_sweeping or self.is_indexing or self.is_backfilling:
             return 0
-        return min(super().due_ms, self.expiry.earliest_ms, self.graves.due_ms)
+        return min(super().due_ms, self.expiry.earliest_ms, self.tombstones.due_ms)
 
     @property
     def buried(self) -> int:
-        return self.graves.count
+        return self.tombstones.count
 
     def load(self, txn: ReadTransaction, last_session: int, buried: int) -> None:
         super().load(txn, last_session, buried)
@@ -153,7 +153,7 @@ class Context(BaseContext):
         self.posts.load(txn)
         self.quiet.clear()
         self.bounds.load(txn)
-        self.graves.load(txn, buried)
+        self.tombstones.load(txn, buried)
         self.outcomes.load(txn)
         self.notifier.load(txn)
         self.is_sweeping = first_mark(txn) is not None
@@ -189,7 +189,7 @@ class Context(BaseContext):
         if cleans_up:
             self._clean_up(commands, rows_of)
         else:
-            self.graves.defer()
+            self.tombstones.defer()
         self.recent.last = self.revision
         if self.listening and self.recent.have_moved():
             self.touch(MOVED, 1)
@@ -210,14 +210,14 @@ class Context(BaseContext):
             self.is_indexing = zset_sweep.sweep(self.txn)
         if self.is_backfilling:
             self.is_backfilling = backfill.step(self)
-        self.graves.collect(self.txn, self.stamp_ms)
+        self.tombstones.collect(self.txn, self.stamp_ms)
         if self.garbage.pending:
-            rests = self.rests if self.redis_work else NO_RESTS
-            self.garbage.collect(self.txn, written + sum(map(rows_of, commands)), rests)
+            yield_points = self.yield_points if self.redis_work else NO_YIELD_POINTS
+            self.garbage.collect(self.txn, written + sum(map(rows_of, commands)), yield_points)
         self.outcomes.purge(self.txn, self.stamp_ms, len(commands))
 
     def flush(self, txn: WriteTransaction) -> None:
-        self.graves.flush(txn)
+        self.tombstones.flush(txn)
         self.ledger.flush(txn)
         self.queues.flush(txn)
         self.streams.flush(txn)

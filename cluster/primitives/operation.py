@@ -74,13 +74,13 @@ class Operation(NamedTuple):
     early: Callable[..., Refusal | None] | None = None
     """Refuses invalid requests before they are sent to the partition."""
     bounded: bool = False
-    """If true, the maximum size of the answer is added to the arguments, as it depends on the
+    """If true, the maximum size of the response is added to the arguments, as it depends on the
     client."""
     grows: bool = False
     """If true, the size limit of values is added to the arguments, as it is a setting of the
     node."""
     empty: wire.Result | Refusal | None = None
-    """The answer when nothing was found, or nothing arrived in time."""
+    """The response when nothing was found, or nothing arrived in time."""
 
     slot: Callable[..., int] | None = None
     """The slot in the request, which selects the partition in place of a name."""
@@ -111,7 +111,7 @@ class Operation(NamedTuple):
     txn: Callable[..., int | None] | None = None
     """The id of the transaction in the request."""
     in_transaction: Callable[[Result], wire.Result] | None = None
-    """The answer within a transaction; None if the operation cannot be part of one."""
+    """The response within a transaction; None if the operation cannot be part of one."""
 
     level: int = FIRST
     """The lowest level of a partition at which the command may be written to its log."""
@@ -125,7 +125,7 @@ class Operation(NamedTuple):
     """Additional cost of applying it, expressed as the bytes of a value that cost as much."""
     expand: Expansion | None = None
     """Results are stored with the session until the client has them. To save space, those with
-    messages or records hold only ids, and this function looks up the contents for the answer."""
+    messages or records hold only ids, and this function looks up the contents for the response."""
 
     @property
     def is_write(self) -> bool:
@@ -133,7 +133,7 @@ class Operation(NamedTuple):
 
 
 def to_answer(operation: Operation, result: Result) -> Answer:
-    """Turns a result of the state machine or of a query into the client's answer."""
+    """Turns a result of the state machine or of a query into the client's response."""
     code = result[0]
     if code != 0:
         if code == EMPTY and operation.empty is not None:

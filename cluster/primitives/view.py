@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.levels import FIRST
 from cluster.state.timers import NEVER_MS
-from cluster.state.yield_points import NO_RESTS
+from cluster.state.yield_points import NO_YIELD_POINTS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -48,7 +48,7 @@ class View:
         "partition",
         "partition_count",
         "quotas",
-        "rests",
+        "yield_points",
     )
 
     def __init__(
@@ -69,7 +69,7 @@ class View:
         self.applied_index = 0
         self.meter: Meter | None = None
         self.quotas: Quotas | None = None
-        self.rests = NO_RESTS
+        self.yield_points = NO_YIELD_POINTS
         """Where a read that may be long counts its steps."""
         self._timers_due_ms = timers_due_ms
         self._stamp_ms = stamp_ms

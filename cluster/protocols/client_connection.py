@@ -38,9 +38,9 @@ class ClientConnection(asyncio.BufferedProtocol):
     """One client connection. It runs requests at once, or queues in `RequestScheduler` if there are
     too many.
 
-    It stops reading while the client has too many unanswered requests or does not read its answers.
-    A client that reads nothing for too long is disconnected. Implements `Connection`, `Sender`
-    and `HandlerConnection`.
+    It stops reading while the client has too many unanswered requests or does not read its
+    responses. A client that reads nothing for too long is disconnected. Implements `Connection`,
+    `Sender` and `HandlerConnection`.
     """
 
     __slots__ = (
@@ -51,7 +51,6 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_first_line_timer",
         "_gateway",
         "_has_sent",
-        "_intake",
         "_is_fixed",
         "_is_new",
         "_is_starved",
@@ -65,6 +64,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_refused",
         "_requests",
         "_requests_max",
+        "_scheduler",
         "_transport",
         "_waits",
     )
@@ -72,21 +72,21 @@ class ClientConnection(asyncio.BufferedProtocol):
     def __init__(
         self,
         gateway: "ConnectionOwner",
-        new_door: "Callable[[HandlerConnection], PushingHandler] | None" = None,
+        new_handler: "Callable[[HandlerConnection], PushingHandler] | None" = None,
         caller: "Caller | None" = None,
         only: "ProtocolHandler | None" = None,
         flo: "ProtocolHandler | None" = None,
     ) -> None:
-        """With `new_door` or `only` the protocol is settled, else the first bytes select it.
-        `flo` replaces the gateway's door for Flo's protocol."""
+        """With `new_handler` or `only` the protocol is settled, else the first bytes select it.
+        `flo` replaces the gateway's protocol handler for Flo's protocol."""
         self._gateway, self._own = gateway, caller
-        self._intake, self._read_buffer = gateway.intake, gateway.read_buffer
+        self._scheduler, self._read_buffer = gateway.scheduler, gateway.read_buffer
         self._requests_max: int = gateway.limits.connection_requests_max
-        self._pusher = None if new_door is None else new_door(self)
-        door = self._pusher or only or flo or gateway.new_door(gateway.limits)
-        self._requests = ClientRequests(door)
-        self._is_fixed = only is not None or not (gateway.serial_doors or gateway.successors)
-        self._is_new = new_door is None
+        self._pusher = None if new_handler is None else new_handler(self)
+        handler = self._pusher or only or flo or gateway.new_handler(gateway.limits)
+        self._requests = ClientRequests(handler)
+        self._is_fixed = only is not None or not (gateway.serial_handlers or gateway.successors)
+        self._is_new = new_handler is None
         self._first_line = b""
         """What has arrived, while it does not show the protocol."""
         self._first_line_at = 0.0
@@ -123,10 +123,10 @@ class ClientConnection(asyncio.BufferedProtocol):
             on_silence=self._fell_silent,
         )
         self.caller.stop_waiting = self._answers.stop_blocking
-        door, caller = self._requests.door, self.caller
-        if isinstance(door, FloHandler):
+        handler, caller = self._requests.handler, self.caller
+        if isinstance(handler, FloHandler):
             large = self._gateway.router.admission.large_redis
-            door.allow_large_imports(
+            handler.allow_large_imports(
                 self._gateway.limits, lambda: caller.has_rights and large.is_allowed()
             )
         if self._pusher is not None:
@@ -134,7 +134,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._refusal = self._gateway.admit(self)
         if (
             self._refusal is not None
-            and self._gateway.serial_doors
+            and self._gateway.serial_handlers
             and self._gateway.may_linger(self)
         ):
             self._gateway.loop.call_later(_FIRST_BYTE_S, self._tell_refusal)
@@ -144,7 +144,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _tell_refusal(self, refuse: "Callable[[Refusal], bytes] | None" = None) -> None:
         refusal, self._refusal = self._refusal, None
         if refusal is not None and not self._transport.is_closing():
-            self._transport.write((refuse or self._requests.door.refuse)(refusal))
+            self._transport.write((refuse or self._requests.handler.refuse)(refusal))
             self._closing = self._refused = True
             self._end()
 
@@ -156,7 +156,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._note_close()
         self.caller.leave()
         # An incomplete request would stay until the next collection of garbage.
-        self._requests = ClientRequests(self._gateway.new_door(self._gateway.limits))
+        self._requests = ClientRequests(self._gateway.new_handler(self._gateway.limits))
         if self._pusher is not None:
             self._pusher.lose()
         if self._linger_timer is not None:
@@ -211,9 +211,9 @@ class ClientConnection(asyncio.BufferedProtocol):
         has_waited = self._first_line_timer is not None
         self._is_new = False
         self._end_first_line()
-        new_door = gateway.serial_doors.get(protocol)
-        if new_door is not None:
-            self._requests.door = self._requests.serial = new_door(self)
+        new_handler = gateway.serial_handlers.get(protocol)
+        if new_handler is not None:
+            self._requests.handler = self._requests.serial = new_handler(self)
         successor = gateway.successors.get(protocol)
         if self._refusal is not None:
             self._tell_refusal(None if successor is None else successor.refuse)
@@ -222,7 +222,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             waited_s = gateway.loop.time() - self._first_line_at if has_waited else 0.0
             successor.take_over(self, self._transport, data, waited_s)
         else:
-            self.caller.speaks(self._requests.door.introduce().protocol)
+            self.caller.speaks(self._requests.handler.introduce().protocol)
             self.received(data)
 
     def eof_received(self) -> bool:
@@ -262,7 +262,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _room(self) -> int:
         """How many requests may run now. It is not above 0 if none is ready, or while the client
-        has too many unanswered ones or does not read its answers."""
+        has too many unanswered ones or does not read its responses."""
         answers = self._answers
         if not self._requests.are_ready or self._lost or (answers.is_paused and self._is_clogged):
             return 0
@@ -289,14 +289,14 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Runs received requests now, or queues for a turn."""
         room = 0 if self._waits else self._room()
         if room > 0:
-            intake = self._intake
-            if intake.begin():
+            scheduler = self._scheduler
+            if scheduler.begin():
                 room = self._run_portion(room)
-                while room > 0 and not intake.is_over():
+                while room > 0 and not scheduler.is_over():
                     room = self._run_portion(room)
             if room > 0:
                 self._waits = True
-                intake.wait(self)
+                scheduler.wait(self)
         self._settle()
 
     def _run_portion(self, room: int) -> int:
@@ -310,10 +310,10 @@ class ClientConnection(asyncio.BufferedProtocol):
             and (serial is None or serial.buffered_bytes <= READ_BYTES)
         ):
             self._is_starved = False  # Once forgotten, it would never be told to read on.
-            if self._intake.held_bytes:
-                self._intake.forget(self)
+            if self._scheduler.held_bytes:
+                self._scheduler.forget(self)
         router = self._gateway.router if serial is None else serial.runner
-        # No answer is written during this loop, so every request that it runs stays unanswered.
+        # No response is written during this loop, so every request that it runs stays unanswered.
         while held and room > 0:
             room -= 1
             item = held.popleft()
@@ -329,7 +329,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._closing = self._refused = True
             self._drop_requests()
             if self._pusher is not None:
-                self._answers.leave()  # Nothing may follow the door's last message.
+                self._answers.leave()  # Nothing may follow the protocol handler's last message.
         if item.close:
             logger.info("client %s: %s", self.address(), item.close)
 
@@ -337,7 +337,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._requests.drop()
         if self._pusher is not None:
             self._pusher.stop_pushing()
-        self._intake.forget(self)
+        self._scheduler.forget(self)
 
     def _settle(self) -> None:
         """Reports the size of pending requests, then stops or resumes reading, or closes."""
@@ -349,8 +349,8 @@ class ClientConnection(asyncio.BufferedProtocol):
             return
         requests = self._requests
         waiting = requests.waiting_bytes
-        nbytes = waiting + requests.door.buffered_bytes
-        if (nbytes or self._intake.held_bytes) and not self._intake.hold(self, nbytes):
+        nbytes = waiting + requests.handler.buffered_bytes
+        if (nbytes or self._scheduler.held_bytes) and not self._scheduler.hold(self, nbytes):
             self._is_starved = True
         are_enough = waiting > 0 and (requests.serial is None or waiting >= SERIAL_BYTES)
         if are_enough or self._is_starved or (self._answers.is_paused and self._is_clogged):
@@ -390,8 +390,8 @@ class ClientConnection(asyncio.BufferedProtocol):
     def caller(self) -> "Caller":
         return self._answers.caller
 
-    def has_room(self, nbytes: int) -> bool:
-        return self._answers.has_room(nbytes)
+    def has_capacity(self, nbytes: int) -> bool:
+        return self._answers.has_capacity(nbytes)
 
     def address(self, end: str = "peername") -> str:
         return address_of(self._transport, end)
@@ -413,7 +413,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         return self._answers.is_gone or (self._read_paused and has_hung_up(self._transport))
 
     def seen(self) -> ConnectionInfo:
-        protocol, library, name = self._requests.door.introduce()
+        protocol, library, name = self._requests.handler.introduce()
         return ConnectionInfo(
             "unknown" if self._is_new else protocol,
             library,
@@ -442,10 +442,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._transport.abort()
 
     def _end(self) -> None:
-        """Closes after the last answer. A refused client gets time to read the reason.
+        """Closes after the last response. A refused client gets time to read the reason.
 
         If the node closed while the client still sends, the kernel would reset the connection and
-        discard the answer. So the node reads and drops input for a moment, until the client stops.
+        discard the response. So the node reads and drops input for a moment, until the client
+        stops.
         """
         if self._linger_timer is not None:
             return

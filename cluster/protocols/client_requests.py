@@ -1,4 +1,5 @@
-"""What one client has sent and the node has not run yet, and the door that parses it."""
+"""What one client has sent and the node has not run yet, and the protocol handler that parses
+it."""
 
 from __future__ import annotations
 
@@ -20,16 +21,16 @@ _PORTION_BYTES: Final = 4 << 10
 _REQUEST_BYTES: Final = 512
 """Estimated overhead of a parsed request."""
 SERIAL_BYTES: Final = READ_BYTES
-"""The portion of a serial door, whose throughput is what it can put into one request."""
+"""The portion of a serial handler, whose throughput is what it can put into one request."""
 
 
 class ClientRequests:
-    __slots__ = ("_unread", "_unread_at", "door", "parsed", "serial")
+    __slots__ = ("_unread", "_unread_at", "handler", "parsed", "serial")
 
-    def __init__(self, door: ProtocolHandler) -> None:
-        self.door = door
+    def __init__(self, handler: ProtocolHandler) -> None:
+        self.handler = handler
         self.serial: SerialHandler | None = None
-        """The door, if it is a serial one."""
+        """The protocol handler, if it is a serial one."""
         self.parsed: deque[ReceivedRequest | DirectReply] = deque()
         self._unread = b""
         self._unread_at = 0
@@ -43,7 +44,7 @@ class ClientRequests:
 
     @property
     def are_ready(self) -> bool:
-        """Whether some are pending, and the next ones need no answer to an earlier one."""
+        """Whether some are pending, and the next ones need no response to an earlier one."""
         serial = self.serial
         if self.parsed:
             return True
@@ -53,7 +54,7 @@ class ClientRequests:
 
     @property
     def waiting_bytes(self) -> int:
-        """Without those that the door holds."""
+        """Without those that the protocol handler holds."""
         return len(self._unread) - self._unread_at + _REQUEST_BYTES * len(self.parsed)
 
     def add(self, data: bytes) -> None:
@@ -66,13 +67,13 @@ class ClientRequests:
         data, at, end = self._unread, self._unread_at, len(self._unread)
         if self.serial is not None:
             end = at if self.serial.has_backlog else min(end, at + SERIAL_BYTES)
-        elif end > at + _PORTION_BYTES and not self.door.buffered_bytes:
+        elif end > at + _PORTION_BYTES and not self.handler.buffered_bytes:
             end = at + _PORTION_BYTES
         if end == len(data):
             self._unread, self._unread_at = b"", 0
         else:
             self._unread_at = end
-        items = self.door.receive(data[at:end])
+        items = self.handler.receive(data[at:end])
         self.parsed.extend(items)
         return len(items) > 0
 

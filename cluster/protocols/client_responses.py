@@ -42,22 +42,22 @@ _SMALL: Final = frozenset((wire.Pong, wire.Done))
 
 
 class _ResponseSlot:
-    """An unanswered request and its place in the order of answers."""
+    """An unanswered request and its place in the order of responses."""
 
     __slots__ = ("answers", "call", "frame", "is_next", "received")
 
     def __init__(self, answers: "ClientResponses", received: "ReceivedRequest | None") -> None:
         self.answers = answers
         self.received = received
-        """None if the door answered itself."""
+        """None if the protocol handler answered itself."""
         self.frame: bytes | None = None
         self.call: BlockingRequest | None = None
         """Set while the request is blocked."""
         self.is_next = False
-        """Whether no earlier answer keeps this one back."""
+        """Whether no earlier response keeps this one back."""
 
     def __call__(self, answer: "Answer") -> None:
-        """Takes the answer from the router; a bound method would be one more object."""
+        """Takes the response from the router; a bound method would be one more object."""
         answers, received = self.answers, self.received
         assert received is not None, "the protocol handler has already sent the response"
         if type(received.body) in TAKES:
@@ -69,10 +69,10 @@ class _ResponseSlot:
         try:
             frame = received.encode(answer)
         except Exception:
-            # The partition is calling: an answer that cannot be encoded must not stop it.
+            # The partition is calling: a response that cannot be encoded must not stop it.
             logger.exception("cannot encode a response: %s", type(answer).__name__)
             frame = received.encode(ANSWER_UNUSABLE)
-        is_roomy = received.minds_room or answers.has_room(len(frame))
+        is_roomy = received.minds_room or answers.has_capacity(len(frame))
         if not is_roomy and _may_be_refused(received, answer):
             frame = received.encode(UNREAD_FULL)
         self.frame = frame
@@ -87,7 +87,7 @@ def _has_popped(answer: "Answer") -> bool:
 
 
 def _may_be_refused(received: "ReceivedRequest", answer: "Answer") -> bool:
-    """Whether the request changed nothing, so that a refusal may replace its answer."""
+    """Whether the request changed nothing, so that a refusal may replace its response."""
     if type(answer) is Refusal or type(answer) in _SMALL:
         return False
     return OP_OF_REQUEST[type(received.body)].kind != "write"
@@ -147,11 +147,11 @@ class ClientResponses:
         self._on_stall = on_stall
         self._slots: list[_ResponseSlot] = []
         self._out_of_order = 0
-        """Unanswered requests whose answers may leave in any order; they are not in `_slots`."""
+        """Unanswered requests whose responses may leave in any order; they are not in `_slots`."""
         self._ready: list[bytes] = []
         self.blocked: set[_ResponseSlot] = set()
         self._made_bytes = 0
-        """Size of answers not written yet."""
+        """Size of responses not written yet."""
         self._counted_bytes = 0
         """Unread bytes as last reported to the gateway: unwritten answers, and written but unsent
         ones."""
@@ -164,10 +164,10 @@ class ClientResponses:
         self._taken_bytes = 0
         """How much the client had read when the stall timer started."""
         self.is_paused = False
-        """The client does not read its answers: run no more of its requests."""
+        """The client does not read its responses: run no more of its requests."""
         self._given = SentDeliveries(gateway.router)
         self.delivered_at = -inf
-        """When an answer last delivered something that the client cannot ask for again."""
+        """When a response last delivered something that the client cannot ask for again."""
         self.is_gone = False
         """Nothing may be delivered to the client any more."""
         self.pinging = 0
@@ -178,11 +178,11 @@ class ClientResponses:
 
     @property
     def unanswered(self) -> int:
-        """Requests whose answers have not been written."""
+        """Requests whose responses have not been written."""
         return len(self._slots) + self._out_of_order + len(self._ready)
 
     def run(self, received: "ReceivedRequest", router: "RequestRunner") -> None:
-        """Runs the next request and keeps its answer."""
+        """Runs the next request and keeps its response."""
         slot = _ResponseSlot(self, received)
         if received.in_order:
             self._slots.append(slot)
@@ -207,7 +207,7 @@ class ClientResponses:
             for held in self._given.held.values():
                 held.settled(body)
         if not pings and self.blocked and received.in_order and type(body) in REPORTS:
-            # The answer to this one must follow that of the blocked request.
+            # The response to this one must follow that of the blocked request.
             self.stop_taking()
         elif self.blocked and type(body) is Auth:
             self.stop_blocking()  # Or they would outlast a withdrawal of the former key.
@@ -240,8 +240,8 @@ class ClientResponses:
     def deliver(
         self, slot: _ResponseSlot, received: "ReceivedRequest", answer: "Answer"
     ) -> "Answer":
-        """Notes what an answer delivers. If the client is gone, returns it to where it came from,
-        and the answer is that there was nothing."""
+        """Notes what a response delivers. If the client is gone, returns it to where it came from,
+        and the response is that there was nothing."""
         if is_repeatable(received):
             return answer
         if self.is_gone:
@@ -287,7 +287,7 @@ class ClientResponses:
         return True
 
     def _take_made(self) -> None:
-        """Moves the answers that no earlier one keeps back to those that are ready."""
+        """Moves the responses that no earlier one keeps back to those that are ready."""
         count = 0
         for slot in self._slots:
             if slot.frame is None:
@@ -298,9 +298,9 @@ class ClientResponses:
         del self._slots[:count]
 
     def _has_share(self, nbytes: int) -> bool:
-        """A client may leave as much unread as all still have room for. So the slowest are refused
-        first, and some room stays for the others."""
-        if not self.has_room(nbytes):
+        """A client may leave as much unread as all still have capacity for. So the slowest are
+        refused first, and some capacity stays for the others."""
+        if not self.has_capacity(nbytes):
             return False
         if (
             self._is_large
@@ -309,10 +309,10 @@ class ClientResponses:
         ):
             return True
         self.count()
-        return self._gateway.has_room(self._counted_bytes + nbytes)
+        return self._gateway.has_capacity(self._counted_bytes + nbytes)
 
-    def has_room(self, nbytes: int) -> bool:
-        """Whether an answer of this length may be buffered until the client reads it."""
+    def has_capacity(self, nbytes: int) -> bool:
+        """Whether a response of this length may be buffered until the client reads it."""
         if nbytes <= LARGE_ANSWER_BYTES:
             return self.has_spare(nbytes)
         self.count()
@@ -328,12 +328,12 @@ class ClientResponses:
             if self._counted_bytes + nbytes > most:
                 return False
         unread = self._unread
-        if unread.taken + nbytes <= unread.bytes_max or self._gateway.has_room(nbytes):
+        if unread.taken + nbytes <= unread.bytes_max or self._gateway.has_capacity(nbytes):
             return True
         return self._counted_bytes + nbytes <= _SHORT_BYTES
 
     def add(self, frame: bytes, *, in_order: bool) -> None:
-        """Adds an answer; it is written at the end of the turn, or of the event loop's pass."""
+        """Adds a response; it is written at the end of the turn, or of the event loop's pass."""
         if self._transport is None:
             return
         if not in_order:
@@ -351,7 +351,7 @@ class ClientResponses:
             self._gateway.flush_later(self)
 
     def flush(self) -> None:
-        """Writes all answers whose turn has come."""
+        """Writes all responses whose turn has come."""
         self._flush_scheduled = False
         transport = self._transport
         if transport is None or transport.is_closing():
@@ -435,8 +435,8 @@ class ClientResponses:
         self._given.sent(self._written_bytes)
 
     def lose(self) -> None:
-        """Unblocks requests of a disconnected client, and drops all answers. What they deliver goes
-        back."""
+        """Unblocks requests of a disconnected client, and drops all responses. What they deliver
+        goes back."""
         if self._gateway.is_stopping:
             self._given.heard()  # As in `finish`.
         self._given.sent(self._written_bytes - self._unsent_bytes())

@@ -40,7 +40,7 @@ def protocol_of(start: bytes) -> str | None:
     assert word is not None, "the protocol detection pattern must match any input"
     following = start[word.end() : word.end() + 1]
     if following and not following.isspace():
-        return FLO  # No text: Flo's door says that it is no frame either.
+        return FLO  # No text: Flo's protocol handler says that it is no frame either.
     if following and word[1] in _METHODS:
         return HTTP
     end = start.find(b"\n", word.end())

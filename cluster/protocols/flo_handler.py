@@ -39,7 +39,7 @@ V2 = ProtocolLimits(
 
 
 class _Encoder:
-    """Encodes the answer to one request."""
+    """Encodes the response to one request."""
 
     __slots__ = ("detailed", "extended", "op", "request_id", "revision")
 
@@ -87,8 +87,8 @@ class FloHandler:
         self._is_plain = False
         """Whether an invocation has shown flo-js, which reads assignments without a caller."""
         longer = max(0, limits.value_bytes_max - VALUE_BYTES_MAX_DEFAULT)
-        self._v1 = V1._replace(door=name)
-        self._v2 = V2._replace(answer_bytes_max=V2_ANSWER_BYTES_MAX + longer, door=name)
+        self._v1 = V1._replace(protocol=name)
+        self._v2 = V2._replace(answer_bytes_max=V2_ANSWER_BYTES_MAX + longer, protocol=name)
         self.frame_bytes_max = wire.REQUEST_BYTES_MAX_DEFAULT + longer
         self._codec = wire.ServerConnection(
             max_frame_bytes=self.frame_bytes_max,
@@ -115,8 +115,8 @@ class FloHandler:
                 )
                 continue
             revision, request_id, op, body, context = item
-            # Official SDKs rely on the order of answers. Our own client matches them by their ids,
-            # so one partition without a leader does not hold up its other calls.
+            # Official SDKs rely on the order of responses. Our own client matches them by their
+            # ids, so one partition without a leader does not hold up its other calls.
             extended = context is not None
             detailed = context is not None and context.detailed
             if self._library is None:
@@ -127,17 +127,17 @@ class FloHandler:
                 elif self._is_plain and isinstance(body, ActionAwait):
                     op = PLAIN_AWAIT
             encode = _Encoder(revision, request_id, op, extended, detailed)
-            asker = self._v1 if revision == 1 else self._v2
+            protocol_limits = self._v1 if revision == 1 else self._v2
             received = ReceivedRequest(
-                body, context, asker, encode
+                body, context, protocol_limits, encode
             )  # Keywords would take a dictionary.
             received.in_order, received.request_id = not extended, request_id
             items.append(received)
         return items
 
     def refuse(self, refusal: Refusal) -> bytes:
-        # Both revisions understand an answer of the second without a request id.
+        # Both revisions understand a response of the second without a request id.
         return wire.Rejected(2, 0, refusal, close=True).encode()
 
     def introduce(self) -> ClientIdentity:
-        return ClientIdentity(self._v1.door, self._library)
+        return ClientIdentity(self._v1.protocol, self._library)

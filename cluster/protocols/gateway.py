@@ -1,4 +1,4 @@
-"""Listens for clients, and limits connections and unread answers."""
+"""Listens for clients, and limits connections and unread responses."""
 
 import asyncio
 import os
@@ -40,18 +40,18 @@ class Gateway:
         limits: "Limits",
         loop: asyncio.AbstractEventLoop,
         *,
-        new_door: "Callable[[Limits], ProtocolHandler]" = FloHandler,
-        serial_doors: "dict[str, Callable[[HandlerConnection], SerialHandler]] | None" = None,
+        new_handler: "Callable[[Limits], ProtocolHandler]" = FloHandler,
+        serial_handlers: "dict[str, Callable[[HandlerConnection], SerialHandler]] | None" = None,
     ) -> None:
-        """`serial_doors`: further protocols, by their names in `protocols`."""
-        self.serial_doors = serial_doors or {}
+        """`serial_handlers`: further protocols, by their names in `protocols`."""
+        self.serial_handlers = serial_handlers or {}
         self.successors: dict[str, TakeoverProtocol] = {}
         """Protocols with connections of their own, also by their names."""
         self.router = router
-        self.new_door = new_door
+        self.new_handler = new_handler
         self.limits = limits
         self.loop = loop
-        self.intake = RequestScheduler(
+        self.scheduler = RequestScheduler(
             loop, bytes_max=limits.requests_bytes_max, stall_s=limits.connection_stall_s
         )
         self.unread = router.admission.unread
@@ -64,7 +64,7 @@ class Gateway:
         self._lingering: set[Connection] = set()
         self._to_flush: list[ClientResponses] = []
         self._unsent: set[ClientResponses] = set()
-        """Clients that may have unread answers."""
+        """Clients that may have unread responses."""
         self._has_counted = False
         """`_unsent` was counted since the last flush."""
         self._servers: list[asyncio.Server] = []
@@ -87,7 +87,7 @@ class Gateway:
         handshakes = self.handshakes = Handshakes(
             tls,
             self.loop,
-            self.intake,
+            self.scheduler,
             self.read_buffer,
             new_protocol=self._new_connection,
             most=max(1, min(HANDSHAKES_MAX, files // 4)),
@@ -143,11 +143,11 @@ class Gateway:
         return ClientConnection(self)
 
     def _new_plain_connection(self) -> ClientConnection:
-        return ClientConnection(self, only=PlainHandler(self.new_door(self.limits)))
+        return ClientConnection(self, only=PlainHandler(self.new_handler(self.limits)))
 
     def _new_dialect_connection(self, dialect: "Dialect", is_plain: bool) -> ClientConnection:
-        door = FloHandler(self.limits, dialect=dialect.tcp)
-        return ClientConnection(self, only=PlainHandler(door) if is_plain else None, flo=door)
+        handler = FloHandler(self.limits, dialect=dialect.tcp)
+        return ClientConnection(self, only=PlainHandler(handler) if is_plain else None, flo=handler)
 
     async def close(self) -> None:
         """Stops accepting, and closes every connection once its running requests are answered and
@@ -231,8 +231,8 @@ class Gateway:
         self._lingering.add(connection)
         return True
 
-    def has_room(self, nbytes: int) -> bool:
-        """Whether an answer of this size may be buffered until its client reads it."""
+    def has_capacity(self, nbytes: int) -> bool:
+        """Whether a response of this size may be buffered until its client reads it."""
         if not self.unread.has(nbytes) and not self._has_counted:
             # Only counting shows what was sent since; once per flush, that is worth its time.
             self._has_counted = True
@@ -240,14 +240,14 @@ class Gateway:
         return self.unread.has(nbytes)
 
     def flush_later(self, answers: "ClientResponses") -> None:
-        """Schedules a flush, so that all answers of one pass of the event loop share a write."""
+        """Schedules a flush, so that all responses of one pass of the event loop share a write."""
         if not self._to_flush:
             self.loop.call_soon(self.flush)
         self._to_flush.append(answers)
         self._unsent.add(answers)
 
     def flush(self) -> None:
-        """Writes the answers that are ready. A turn calls it, so that its answers wait for no
+        """Writes the responses that are ready. A turn calls it, so that its responses wait for no
         poll."""
         self._has_counted = False
         to_flush, self._to_flush = self._to_flush, []

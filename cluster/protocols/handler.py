@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class ReceivedRequest(ClientRequest):
-    """One request of a client, and how its answer is sent."""
+    """One request of a client, and how its response is sent."""
 
     __slots__ = ("encode", "in_order", "minds_room", "request_id")
 
@@ -29,7 +29,7 @@ class ReceivedRequest(ClientRequest):
         self,
         body: Body,
         context: CallContext | None,
-        asker: ProtocolLimits,
+        protocol_limits: ProtocolLimits,
         encode: Callable[[Answer], bytes],
         *,
         in_order: bool = True,
@@ -39,11 +39,11 @@ class ReceivedRequest(ClientRequest):
         # Assigned here: one call less for each request.
         self.body = body
         self.context = context
-        self.asker = asker
+        self.protocol_limits = protocol_limits
         self.caller = None
         self.encode = encode
         self.in_order = in_order
-        """True if the answer must follow those of all earlier requests."""
+        """True if the response must follow those of all earlier requests."""
         self.request_id = request_id
         """Identifies the request for a later `CancelWait` on this connection."""
         self.minds_room = minds_room
@@ -52,10 +52,11 @@ class ReceivedRequest(ClientRequest):
 
 
 class DirectReply(NamedTuple):
-    """Bytes that the door answers itself: a greeting, or something that is no request."""
+    """Bytes that the protocol handler answers itself: a greeting, or something that is no
+    request."""
 
     answer: bytes
-    """Sent in order, like the answer to a request."""
+    """Sent in order, like the response to a request."""
     close: str | None = None
     """Why the connection is closed afterwards, for the log unless empty; None if it stays open."""
 
@@ -63,7 +64,7 @@ class DirectReply(NamedTuple):
 class ProtocolHandler(Protocol):
     """One protocol on one connection, without I/O. It never raises, whatever a client sends.
 
-    Requests of one connection run at the same time; only their answers have an order.
+    Requests of one connection run at the same time; only their responses have an order.
     """
 
     @property
@@ -92,15 +93,15 @@ class HandlerConnection(Protocol):
 
     @property
     def caller(self) -> Caller:
-        """The client's key and rights, by which the connection checks each request."""
+        """The client's key and permissions, by which the connection checks each request."""
         ...
 
     def address(self, end: str) -> str:
         """Host and port of "peername" or "sockname"."""
         ...
 
-    def has_room(self, nbytes: int) -> bool:
-        """Whether an answer of this length may be buffered until the client reads it."""
+    def has_capacity(self, nbytes: int) -> bool:
+        """Whether a response of this length may be buffered until the client reads it."""
         ...
 
     def abort(self) -> None: ...
@@ -110,11 +111,12 @@ class HandlerConnection(Protocol):
         ...
 
     def push(self, item: ReceivedRequest | DirectReply) -> None:
-        """Queues a request or a message of the door's own, behind those of the client."""
+        """Queues a request or a message of the protocol handler's own, behind those of the
+        client."""
         ...
 
     def send(self, frame: bytes, *, needs_room: bool) -> bool:
-        """Sends bytes behind the answers that are made, and before those that are awaited. With
+        """Sends bytes behind the responses that are made, and before those that are awaited. With
         `needs_room` it returns false instead if too much is unread."""
         ...
 
@@ -150,17 +152,17 @@ class PushingHandler(ProtocolHandler):
 
 
 class SerialHandler(ProtocolHandler):
-    """A protocol whose requests run one after another. The door keeps those that must wait, and
-    `receive(b"")` returns the next ones.
+    """A protocol whose requests run one after another. The protocol handler keeps those that must
+    wait, and `receive(b"")` returns the next ones.
 
     Its clients write a whole pipeline before they read, so their requests run on while there is
-    room for the unread answers.
+    room for the unread responses.
     """
 
     runner: RequestRunner
     """Runs its requests."""
     awaited = 0
-    """Its requests without an answer; `receive` is called only while there are none."""
+    """Its requests without a response; `receive` is called only while there are none."""
 
     @property
     @abstractmethod
@@ -174,7 +176,7 @@ class SerialHandler(ProtocolHandler):
     @abstractmethod
     def note_close(self, *, is_lost: bool, has_more: bool) -> None:
         """The client sends nothing more. Unless the connection `is_lost`, it may still read.
-        `has_more` tells that requests wait behind those under way."""
+        `has_more` tells that requests wait behind those in progress."""
 
     @abstractmethod
     def drop(self) -> None:

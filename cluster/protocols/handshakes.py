@@ -39,7 +39,7 @@ class Handshakes:
         self,
         context: ssl.SSLContext,
         loop: asyncio.AbstractEventLoop,
-        intake: "RequestScheduler",
+        scheduler: "RequestScheduler",
         buffer: memoryview,
         *,
         new_protocol: "Callable[[], asyncio.BufferedProtocol]",
@@ -47,7 +47,7 @@ class Handshakes:
     ) -> None:
         self.context = context
         self.loop = loop
-        self.intake = intake
+        self.scheduler = scheduler
         self.buffer = buffer
         self.new_protocol = new_protocol
         self.most = most
@@ -131,12 +131,12 @@ class Handshake(asyncio.BufferedProtocol):
         cipher.incoming.write(owner.buffer[:nbytes])
         if self._waits:
             return
-        if owner.intake.begin():
+        if owner.scheduler.begin():
             self._step()
         else:
             self._waits = True
             self._raw.pause_reading()
-            owner.intake.wait(self)
+            owner.scheduler.wait(self)
 
     def run_more(self) -> bool:
         self._waits = False

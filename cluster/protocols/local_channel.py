@@ -2,7 +2,7 @@
 limits.
 
 `flo.wire.rules` checks each request and refuses what a connection would refuse. Common requests and
-all answers are passed on without encoding.
+all responses are passed on without encoding.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ class LocalConnector:
 
     The partition table tells the client that this node leads everything, so it never connects to
     another one: the node forwards requests to the leaders. Without `caller` the client has all
-    rights.
+    permissions.
     """
 
     def __init__(
@@ -51,10 +51,10 @@ class LocalConnector:
         limits: "Limits",
         *,
         partition_count: int,
-        door: str = "flo",
+        protocol: str = "flo",
         caller: "Caller | None" = None,
     ) -> None:
-        self._caller = caller or router.admission.gate.own_caller(door)
+        self._caller = caller or router.admission.gate.own_caller(protocol)
         self._endpoint = endpoint
         self._router = router
         self._limits = limits
@@ -86,8 +86,8 @@ class LocalConnector:
             self._channel.abandon(refusal)
 
     def resume(self, router: "RequestRunner") -> None:
-        """Accepts requests again, with all rights, for a node that has restarted."""
-        self._router, self._caller = router, router.admission.gate.own_caller(self._caller.door)
+        """Accepts requests again, with all permissions, for a node that has restarted."""
+        self._router, self._caller = router, router.admission.gate.own_caller(self._caller.protocol)
         if self._channel is not None:
             self._channel.resume(router, self._caller)
 
@@ -112,7 +112,7 @@ class LocalChannel:
         caller: "Caller",
     ) -> None:
         self._caller = caller
-        self._asker = ProtocolLimits(door=caller.door)
+        self._protocol_limits = ProtocolLimits(protocol=caller.protocol)
         """Objects are not encoded, so only the node's own limits apply."""
         self._endpoint = endpoint
         self._router = router
@@ -127,7 +127,7 @@ class LocalChannel:
         self._lost: ChannelLost | None = None
         self._closed = asyncio.Event()
         self._progress = asyncio.Event()
-        """Set with every answer. Clear it before waiting."""
+        """Set with every response. Clear it before waiting."""
 
     @property
     def endpoint(self) -> "Endpoint":
@@ -231,8 +231,8 @@ class LocalChannel:
         if refusal is not None:
             self._answer(reply, refusal)
             return
-        ask = ClientRequest(body, context, self._asker, self._caller)
-        call = self._router.run(ask, partial(self._finish, body, reply))
+        client_request = ClientRequest(body, context, self._protocol_limits, self._caller)
+        call = self._router.run(client_request, partial(self._finish, body, reply))
         if call is not None:
             # Also if its caller was cancelled. What it has taken by then goes back.
             reply.add_done_callback(partial(_stop, call))

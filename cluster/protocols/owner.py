@@ -37,10 +37,10 @@ class ResponseOwner(Protocol):
 
     @property
     def unread(self) -> ByteBudget:
-        """Unread answers of all clients."""
+        """Unread responses of all clients."""
         ...
 
-    def has_room(self, nbytes: int) -> bool:
+    def has_capacity(self, nbytes: int) -> bool:
         """Whether clients may leave this many more bytes unread."""
         ...
 
@@ -53,18 +53,18 @@ class ConnectionOwner(ResponseOwner, Protocol):
     """The part of `Gateway` that a connection uses."""
 
     @property
-    def intake(self) -> RequestScheduler: ...
+    def scheduler(self) -> RequestScheduler: ...
 
     @property
     def read_buffer(self) -> memoryview: ...
 
     @property
-    def new_door(self) -> Callable[[Limits], ProtocolHandler]:
+    def new_handler(self) -> Callable[[Limits], ProtocolHandler]:
         """Creates the protocol's side of a connection."""
         ...
 
     @property
-    def serial_doors(self) -> dict[str, Callable[[HandlerConnection], SerialHandler]]: ...
+    def serial_handlers(self) -> dict[str, Callable[[HandlerConnection], SerialHandler]]: ...
 
     @property
     def successors(self) -> dict[str, TakeoverProtocol]: ...

@@ -1,4 +1,4 @@
-"""What doors use of the node behind them. `Router` implements it."""
+"""What protocol handlers use of the node behind them. `Router` implements it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class RequestRunner(Protocol):
     @property
     def admission(self) -> Admission: ...
 
-    def run(self, ask: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
-        """Runs a request, and calls `done` with its answer, possibly before it returns. Returns a
+    def run(self, client_request: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
+        """Runs a request, and calls `done` with its response, possibly before it returns. Returns a
         call that may block for long, so that it can be cancelled."""
         ...

@@ -1,7 +1,7 @@
 """Takes back what was delivered to a client that is gone.
 
-A dequeue, group read or take leases messages or runs before its answer is written. If the client
-never gets the answer, nobody works on them, and they would wait for the end of their leases.
+A dequeue, group read or take leases messages or runs before its response is written. If the client
+never gets the response, nobody works on them, and they would wait for the end of their leases.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ if TYPE_CHECKING:
     from flo.wire.messages.core import Body, CallContext
     from flo.wire.messages.deliveries import Settle
 
-_ASKER = ProtocolLimits(door=OWN)
+_PROTOCOL_LIMITS = ProtocolLimits(protocol=OWN)
 
 
-def is_repeatable(ask: ClientRequest) -> bool:
-    """Whether the client gets the same answer when it repeats the request, so that what this one
+def is_repeatable(client_request: ClientRequest) -> bool:
+    """Whether the client gets the same response when it repeats the request, so that what this one
     delivers must not go to somebody else. After a request that blocks, the client only repeats it
     to release that."""
-    context = ask.context
+    context = client_request.context
     if context is None or not context.session or context.sequence is None:
         return False
-    return not getattr(ask.body, "wait_ms", 0)
+    return not getattr(client_request.body, "wait_ms", 0)
 
 
 def give_back(
@@ -56,10 +56,10 @@ def _settle(router: RequestRunner, outcomes: Settle, take: CallContext | None = 
         outcomes = outcomes._replace(consumer=b"")
     # If it fails, the leases end by themselves.
     if has_exclusive_session(take):
-        ask = ClientRequest(outcomes, release_context(take, outcomes), _ASKER)
-        router.run(ask, partial(_check_session, router, outcomes))
+        client_request = ClientRequest(outcomes, release_context(take, outcomes), _PROTOCOL_LIMITS)
+        router.run(client_request, partial(_check_session, router, outcomes))
     else:
-        router.run(ClientRequest(outcomes, None, _ASKER), ignore)
+        router.run(ClientRequest(outcomes, None, _PROTOCOL_LIMITS), ignore)
 
 
 def _check_session(router: RequestRunner, outcomes: Settle, answer: Answer) -> None:
@@ -68,16 +68,16 @@ def _check_session(router: RequestRunner, outcomes: Settle, answer: Answer) -> N
 
 
 class ResponseSlot(Protocol):
-    """The place of an answer among those of its client."""
+    """The place of a response among those of its client."""
 
     @property
     def is_next(self) -> bool:
-        """Whether it is written with the next ones: no earlier answer is missing."""
+        """Whether it is written with the next ones: no earlier response is missing."""
         ...
 
 
 class _Delivery:
-    """An answer with deliveries that the client may not have."""
+    """A response with deliveries that the client may not have."""
 
     __slots__ = ("context", "end", "is_heard", "place", "unseen")
 
@@ -90,14 +90,14 @@ class _Delivery:
         self.end = 0
         """The position after it in all bytes written to the client; 0 until it is written."""
         self.is_heard = is_heard
-        """False if the client may have been gone before the answer was written: something must
+        """False if the client may have been gone before the response was written: something must
         arrive from it afterwards."""
 
 
 class SentDeliveries:
     """The deliveries of one connection, until the client has them, or longer if it asked for that.
 
-    The client has an answer when the kernel has taken all its bytes, and the client has shown that
+    The client has a response when the kernel has taken all its bytes, and the client has shown that
     it is there.
     """
 
@@ -113,7 +113,7 @@ class SentDeliveries:
 
     @property
     def awaits_sign(self) -> bool:
-        """Whether the client must send something to show that it has an answer."""
+        """Whether the client must send something to show that it has a response."""
         return any(not each.is_heard for each in self.unsure)
 
     def add(
@@ -125,7 +125,7 @@ class SentDeliveries:
         *,
         is_heard: bool,
     ) -> None:
-        """Notes an answer that is about to be written."""
+        """Notes a response that is about to be written."""
         unseen = report(body, answer, Outcome.UNSEEN)
         if unseen is None:
             return
@@ -137,7 +137,7 @@ class SentDeliveries:
             self.held[expires].add(unseen)
 
     def written(self, position: int) -> None:
-        """All answers that are next were written, up to this position."""
+        """All responses that are next were written, up to this position."""
         for each in self.unsure:
             if not each.end and each.place.is_next:
                 each.end = position
@@ -155,7 +155,7 @@ class SentDeliveries:
             each.is_heard = True
 
     def lost(self, *, is_stopping: bool) -> None:
-        """The connection has ended. If that is because the node stops, its client may go on with
+        """The connection has ended. If that is because the node stops, its client may continue with
         what it holds."""
         unsure, self.unsure = self.unsure, []
         held, self.held = self.held.values(), {}

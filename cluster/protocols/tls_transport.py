@@ -1,7 +1,7 @@
 """TLS between a client's socket and its protocol.
 
 The TLS transports of asyncio and uvloop do not do for the limits of a node. They leave what the
-socket has not taken out of `get_write_buffer_size`, on which the budgets for answers and the
+socket has not taken out of `get_write_buffer_size`, on which the budgets for responses and the
 give-back rest. They cannot close one direction. And each connection has a buffer of 256 KiB, and
 reads as much again after `pause_reading`. This one queues only the rest of a very long write, so
 flow control is the socket's.

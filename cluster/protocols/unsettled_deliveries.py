@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from flo.wire.messages.stream import StreamId
 
 HELD_MAX = 8_192
-"""Above so many deliveries, no answer of the connection adds to them: their leases end by
-themselves. With a whole answer more, they still fit into one report."""
+"""Above so many deliveries, no response of the connection adds to them: their leases end by
+themselves. With a whole response more, they still fit into one report."""
 
 EXPIRY_MS = 30_000
 """How long leases last after the connection if the client has never renewed them."""

@@ -26,14 +26,14 @@ def needs_tls(start: bytes) -> bytes:
     if protocol == RESP:
         return f"-ERR {text} rediss:// or --tls\r\n".encode()
     text = f"{text} flos:// or --tls, or to the node's plain_listen"
-    refusal, door = malformed(text), FloHandler(Limits())
-    for item in door.receive(start):
+    refusal, handler = malformed(text), FloHandler(Limits())
+    for item in handler.receive(start):
         if isinstance(item, ReceivedRequest):
-            # A client gives up at the answer to its request, and at only this one to its key.
+            # A client gives up at the response to its request, and at only this one to its key.
             if type(item.body) is Auth:
                 refusal = Refusal(Reason.UNCLASSIFIED, Ran.NO, text, Status.UNAUTHORIZED)
             return item.encode(refusal)
-    return door.refuse(refusal)
+    return handler.refuse(refusal)
 
 
 def not_flo(start: bytes) -> bytes:

@@ -21,7 +21,7 @@ class ReplicaId(NamedTuple):
 
 
 class Configuration(NamedTuple):
-    """The content of a configuration entry. The founding one has no entry, and index 0."""
+    """The content of a configuration entry. The bootstrap one has no entry, and index 0."""
 
     voters: tuple[ReplicaId, ...]
     """In order of preference; a node is at most once among them."""

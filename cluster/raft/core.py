@@ -63,7 +63,7 @@ class Core:
             self._read_back()
 
     def step_down(self, term: int) -> None:
-        """Adopts a higher term as a follower (row 32: a deposed leader is told about it)."""
+        """Adopts a higher term as a follower, as when a deposed leader is told about it."""
         self._library._SyncObj__setCurrentTerm(term, None)
         self.resign()
 

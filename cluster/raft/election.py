@@ -1,7 +1,7 @@
 """Decides when a replica campaigns: election deadline, pre-vote and fast failover.
 
-A replica that cannot hear the leader must not depose it (Raft thesis section 9.6, row 26 of
-DESIGN.md): before it raises its term it asks whether it could win. A peer agrees if the candidate's
+A replica that cannot hear the leader must not depose it (Raft thesis section 9.6):
+before it raises its term it asks whether it could win. A peer agrees if the candidate's
 log is up to date and the peer has no connected leader that it heard within the minimum timeout.
 When the connection to the leader breaks, or its node falls silent, followers campaign in order of
 rank, without waiting for a timeout. Timeouts grow with the measured round trips and syncs, and
@@ -36,14 +36,14 @@ class Election:
     """Timers and pre-vote of one replica, independent of messages and the core."""
 
     def __init__(
-        self, config: GroupConfig, members: Membership, rng: Random, pulses: NodeHeartbeats
+        self, config: GroupConfig, members: Membership, rng: Random, node_heartbeats: NodeHeartbeats
     ) -> None:
         self._members = members
         self.is_vouched = False
-        """At the last `watch`, pulses vouched for the leader: there is no deadline."""
+        """At the last `watch`, node heartbeats vouched for the leader: there is no deadline."""
         self._is_silent = False
-        self._pulses = pulses
-        self.timing = pulses.timing
+        self._node_heartbeats = node_heartbeats
+        self.timing = node_heartbeats.timing
         self._group_id = config.group_id
         self._config = config
         self._rng = rng
@@ -92,7 +92,7 @@ class Election:
         return low + (high - low) * self._rng.random()
 
     def peer_lost(self, peer: NodeId) -> None:
-        """Stops waiting for an election whose messages may be lost. A candidate goes on waiting
+        """Stops waiting for an election whose messages may be lost. A candidate continues waiting
         while the other voters can elect it: a dead leader's connection may close only now."""
         is_own = self._voted_for == self._config.node_id
         if self._voted_for == peer or (is_own and not self._hears_majority()):
@@ -101,7 +101,7 @@ class Election:
     def _hears_majority(self) -> bool:
         members = self._members
         linked = [node for node in members.peers if node in members.linked]
-        heard = [node for node in linked if not self._pulses.is_silent(node)]
+        heard = [node for node in linked if not self._node_heartbeats.is_silent(node)]
         return len(heard) + 1 >= members.majority
 
     def heard_leader(self, now: float) -> None:
@@ -112,9 +112,9 @@ class Election:
             self.restart_deadline(now)
 
     def watch(self, now: float, leader: NodeId, term: int) -> None:
-        """Follows what the pulses say of the leader."""
-        is_vouched = self._pulses.vouches(leader, self._group_id, term)
-        is_silent = self._pulses.is_silent(leader)
+        """Follows what the node heartbeats say of the leader."""
+        is_vouched = self._node_heartbeats.vouches(leader, self._group_id, term)
+        is_silent = self._node_heartbeats.is_silent(leader)
         if is_vouched != self.is_vouched or is_silent != self._is_silent:
             if is_silent:
                 self.hurry(now, leader=leader)
@@ -150,7 +150,7 @@ class Election:
     def _is_electing(self, now: float, until: float) -> bool:
         """Whether the last vote may still make a leader. It needs two records in a row at most:
         the candidate's vote, and those of a majority."""
-        if not self._voted_for or self._pulses.is_silent(self._voted_for):
+        if not self._voted_for or self._node_heartbeats.is_silent(self._voted_for):
             return False
         return now < until + 2 * self.timing.commit_s(now, self._members.peers)
 
@@ -199,14 +199,14 @@ class Election:
             self._has_given_way, self._granted = True, None
             self._deadline = now + self._config.election_min_s / 2 + 2 * self.timing.round_trip_s
 
-    def awaits_result(self, now: float, asker: NodeId) -> bool:
+    def awaits_result(self, now: float, requester: NodeId) -> bool:
         """Whether a pre-vote must be refused because an election is in progress. It is over if its
         candidate asks again."""
-        return asker != self._voted_for and self._is_electing(now, self._result_soonest)
+        return requester != self._voted_for and self._is_electing(now, self._result_soonest)
 
     def has_live_leader(self, now: float, leader: NodeId, term: int) -> bool:
         """Whether a pre-vote must be refused because a connected leader is alive."""
-        if self._pulses.is_late(leader):
+        if self._node_heartbeats.is_late(leader):
             return False
         was_heard = now - self._heard_leader_at < self._config.election_min_s
-        return was_heard or self._pulses.vouches(leader, self._group_id, term)
+        return was_heard or self._node_heartbeats.vouches(leader, self._group_id, term)

@@ -50,7 +50,8 @@ class Follower:
         self.is_content = False
         """Its last word, on this connection, was an acknowledgement."""
         self.rests = False
-        """It has applied the whole log, and pulses stand for its heartbeats and replies."""
+        """It has applied the whole log, and node heartbeats stand for its heartbeats and
+        replies."""
         self.answered = False
         """It has replied since this replica became leader."""
         self.has_told = False

@@ -50,10 +50,10 @@ def _always(_which: int) -> bool:
 class RaftGroup:
     """A replica. `applied_index` is the last entry that its state machine has applied at the start.
 
-    `has_room` tells whether the connection to a peer can take more entries. `configuration` is
+    `has_capacity` tells whether the connection to a peer can take more entries. `configuration` is
     the last one that it has applied. A follower calls `note_level` before it accepts an entry that
-    raises the level; while that returns false, it accepts none. Without `pulses`, heartbeats never
-    stop. The replicas of a node share an `election_log`.
+    raises the level; while that returns false, it accepts none. Without `node_heartbeats`,
+    heartbeats never stop. The replicas of a node share an `election_log`.
     """
 
     def __init__(
@@ -65,10 +65,10 @@ class RaftGroup:
         clock: "Clock",
         rng: Random,
         applied_index: int,
-        has_room: Callable[[NodeId], bool] = _always,
+        has_capacity: Callable[[NodeId], bool] = _always,
         configuration: Configuration | None = None,
         note_level: Callable[[int], bool] = _always,
-        pulses: NodeHeartbeats | None = None,
+        node_heartbeats: NodeHeartbeats | None = None,
         election_log: ElectionLog | None = None,
     ) -> None:
         self.config = config
@@ -80,23 +80,23 @@ class RaftGroup:
         self._clock = clock
         self._heartbeat_due = False
         self._next_heartbeat = self._next_probe = self._transfer_until = 0.0
-        self._pulses = pulses or NodeHeartbeats()
+        self._node_heartbeats = node_heartbeats or NodeHeartbeats()
         self._transfer_to = 0
         self._lost_reads: list[Token] = []
         self._outbox = Outbox(wal, log)
         self.members = members = Membership(config, configuration, log.configurations)
         self._reads = ReadIndex(config.node_id, members.majority)
-        self._election = Election(config, members, rng, self._pulses)
+        self._election = Election(config, members, rng, self._node_heartbeats)
         self._replication = Replication(
             group_id=config.group_id,
             members=members,
             log=log,
             window_bytes=config.window_bytes,
             message_bytes=config.message_bytes,
-            has_room=has_room,
-            timing=self._pulses.timing,
+            has_capacity=has_capacity,
+            timing=self._node_heartbeats.timing,
         )
-        self._teaching = LegacyReplicaRepair(
+        self._legacy_repair = LegacyReplicaRepair(
             config.group_id, log=log, outbox=self._outbox, replication=self._replication
         )
         journal = CoreJournal(log, applied_index, members)
@@ -111,7 +111,7 @@ class RaftGroup:
             reads=self._reads,
             outbox=self._outbox,
             members=members,
-            teaching=self._teaching,
+            legacy_repair=self._legacy_repair,
             note_level=note_level,
             election_log=election_log or ElectionLog(clock),
         )
@@ -128,7 +128,7 @@ class RaftGroup:
         """
         if not self.accepts_proposals:
             raise NotLeaderError(0 if self.is_leader else self._core.leader)
-        if not self._wal.has_room(len(payload)):
+        if not self._wal.has_capacity(len(payload)):
             raise LogFullError
         term = self._core.term
         return Position(term, self._core.append(kind.to_bytes(1, "big") + payload, term))
@@ -164,7 +164,7 @@ class RaftGroup:
 
     def tick(self) -> bool:
         """Runs timers; call it every few tens of milliseconds. Returns true if the replica rests:
-        it needs no tick and no turn before an input, or before the pulses have news."""
+        it needs no tick and no turn before an input, or before the node heartbeats have news."""
         now = self._clock.monotonic()
         if self.is_leader:
             rests = self._lead(now)
@@ -283,12 +283,12 @@ class RaftGroup:
             self._transfer_to = 0
             self._heartbeat_due = False
             self._lost_reads += self._reads.drop_all()
-            # Row 26: the deadline of a deposed leader has passed, but it must not campaign at once.
+            # The deadline of a deposed leader has passed, but it must not campaign at once.
             self._election.restart_deadline(self._clock.monotonic())
 
     @property
     def timing(self) -> Timing:
-        return self._pulses.timing
+        return self._node_heartbeats.timing
 
     @property
     def term(self) -> int:
@@ -392,8 +392,8 @@ class RaftGroup:
             self._probe(self._reads.unconfirmed)
 
     def _count(self) -> None:
-        """Commits what a majority has synced; entries of earlier terms only with one of this term
-        (row 16)."""
+        """Commits what a majority has synced; entries of earlier terms only with one of this
+        term."""
         core, durable_index = self._core, self._log.durable_index
         if core.commit_index < durable_index:
             index = self._replication.majority_index(durable_index)
@@ -401,12 +401,12 @@ class RaftGroup:
                 core.commit(index)
 
     def _lead(self, now: float) -> bool:
-        if self._teaching.election_wanted:
+        if self._legacy_repair.election_wanted:
             self._let_elect()
         if self._transfer_to and now >= self._transfer_until:
             self._transfer_to = 0
         may_rest = not (self._transfer_to or self._reads.unconfirmed or self._reads.has_waiting)
-        quiet_s = now - self._replication.look_around(now, self._pulses, may_rest=may_rest)
+        quiet_s = now - self._replication.look_around(now, self._node_heartbeats, may_rest=may_rest)
         is_in_doubt = quiet_s >= self.config.leader_fallback_s / 4
         if is_in_doubt and not self._is_followed(now, quiet_s):
             event = "stepped down: no majority acknowledged this leader in time"
@@ -473,7 +473,7 @@ class RaftGroup:
 
     def _let_elect(self) -> None:
         """Makes the most advanced follower the leader, as `legacy_repair.py` needs an election."""
-        self._teaching.election_wanted = False
+        self._legacy_repair.election_wanted = False
         best = max(self._replication.connected, key=self.level_of, default=0)
         if not self._transfer_to and self.level_of(best):
             self.transfer_leadership(best)

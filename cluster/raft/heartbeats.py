@@ -1,18 +1,19 @@
-"""Pulses: one heartbeat between two nodes for all their groups.
+"""Node heartbeats: one heartbeat between two nodes for all their groups.
 
-A pulse names the groups that its sender leads, with their terms. While pulses vouch for its leader,
-a follower needs no heartbeats, so an idle group sends nothing. When a node falls silent, all its
-groups notice at once. Pulses only decide when somebody campaigns; no safety depends on them.
+A node heartbeat names the groups that its sender leads, with their terms. While node heartbeats
+vouch for its leader, a follower needs no heartbeats, so an idle group sends nothing. When a node
+falls silent, all its groups notice at once. Node heartbeats only decide when somebody campaigns; no
+safety depends on them.
 """
 
 from typing import Final
 
-from cluster.raft.messages import decode_pulse
+from cluster.raft.messages import decode_node_heartbeat
 from cluster.raft.timing import Timing
 from cluster.raft.types import ELECTION_TIMEOUT_S, NodeId
 
-PULSE_S: Final = 0.05
-"""The least time between two pulses."""
+NODE_HEARTBEAT_S: Final = 0.05
+"""The least time between two node heartbeats."""
 PATIENCE_S: Final = 0.38
 """A node that is not heard for so long, and a round trip, is silent."""
 _PATIENCE_MAX_S: Final = 1.0
@@ -25,10 +26,18 @@ _LATE_S: Final = 0.15
 
 
 class _Peer:
-    __slots__ = ("heard_at", "is_silent", "leads", "pause_s", "pulse", "quiet_s", "was_heard")
+    __slots__ = (
+        "heard_at",
+        "is_silent",
+        "leads",
+        "node_heartbeat",
+        "pause_s",
+        "quiet_s",
+        "was_heard",
+    )
 
     def __init__(self) -> None:
-        self.pulse: list[object] = []
+        self.node_heartbeat: list[object] = []
         """The last one; empty before the first."""
         self.leads: dict[int, int] = {}
         self.heard_at = 0.0
@@ -41,19 +50,19 @@ class _Peer:
 
 
 class NodeHeartbeats:
-    """What the groups of a node know of the other nodes. Of a peer that has sent no pulse, as one
-    of an earlier release, they know nothing: it is neither alive nor silent."""
+    """What the groups of a node know of the other nodes. Of a peer that has sent no node heartbeat,
+    as one of an earlier release, they know nothing: it is neither alive nor silent."""
 
     def __init__(self, timing: Timing | None = None, timeout_s: float = ELECTION_TIMEOUT_S) -> None:
         """Patience grows by as much as the election timeout `timeout_s` exceeds its default."""
         self._patience_min_s = PATIENCE_S + (timeout_s - ELECTION_TIMEOUT_S)
         self.timing = timing or Timing()
         self.peers: dict[NodeId, _Peer] = {}
-        """Connected peers that expect pulses."""
+        """Connected peers that expect node heartbeats."""
         self.has_news = False
-        """Set when any answer below may have changed; the owner clears it."""
+        """Set when any response below may have changed; the owner clears it."""
         self.is_waiting = False
-        """A pulse is overdue, so time should be measured in short ticks."""
+        """A node heartbeat is overdue, so time should be measured in short ticks."""
 
     def connected(self, node: NodeId) -> None:
         self.peers[node] = _Peer()
@@ -62,7 +71,7 @@ class NodeHeartbeats:
         self.peers.pop(node, None)
 
     def heard(self, node: NodeId, now: float) -> None:
-        """Notes any message of a node: a pulse may wait behind much other data."""
+        """Notes any message of a node: a node heartbeat may wait behind much other data."""
         peer = self.peers.get(node)
         if peer is not None:
             peer.was_heard, peer.heard_at = True, now
@@ -75,13 +84,13 @@ class NodeHeartbeats:
         for peer in self.peers.values():
             peer.pause_s = max(peer.pause_s, _PATIENCE_MAX_S / 2)
 
-    def receive(self, node: NodeId, pulse: list[object]) -> bool:
+    def receive(self, node: NodeId, node_heartbeat: list[object]) -> bool:
         """True if it differs from the last one. Raises MalformedMessageError."""
         peer = self.peers.get(node)
-        if peer is None or pulse == peer.pulse:
+        if peer is None or node_heartbeat == peer.node_heartbeat:
             return False
-        peer.leads = decode_pulse(pulse[1:])
-        peer.pulse, self.has_news = pulse, True
+        peer.leads = decode_node_heartbeat(node_heartbeat[1:])
+        peer.node_heartbeat, self.has_news = node_heartbeat, True
         return True
 
     def pass_time(self, now: float, seconds: float) -> None:
@@ -93,7 +102,7 @@ class NodeHeartbeats:
                 if peer.pause_s < peer.quiet_s < _PATIENCE_MAX_S:
                     peer.pause_s = peer.quiet_s
                 peer.was_heard, peer.quiet_s = False, min(now - peer.heard_at, step_s)
-            elif peer.pulse:
+            elif peer.node_heartbeat:
                 peer.quiet_s += step_s
                 self.is_waiting = self.is_waiting or peer.quiet_s > PATIENCE_S - _LATE_S
                 if peer.quiet_s >= self._patience_s(peer) and not peer.is_silent:
@@ -101,7 +110,7 @@ class NodeHeartbeats:
 
     def is_alive(self, node: NodeId) -> bool:
         peer = self.peers.get(node)
-        return peer is not None and bool(peer.pulse) and not peer.is_silent
+        return peer is not None and bool(peer.node_heartbeat) and not peer.is_silent
 
     def is_silent(self, node: NodeId) -> bool:
         peer = self.peers.get(node)

@@ -60,7 +60,7 @@ class InboundFilter:
         reads: "ReadIndex",
         outbox: "Outbox",
         members: "Membership",
-        teaching: "LegacyReplicaRepair",
+        legacy_repair: "LegacyReplicaRepair",
         note_level: "Callable[[int], bool]",
         election_log: "ElectionLog",
     ) -> None:
@@ -93,7 +93,7 @@ class InboundFilter:
         self._handling: messages.Append | None = None
         self._verified = (0, 0)
         """(term, index): up to this index the log agrees with that of the term's leader."""
-        self._teaching = teaching
+        self._legacy_repair = legacy_repair
         self.asked_to_lead_after = 0
         """The last term whose leader asked this replica to take over."""
         self.elections = 0
@@ -107,13 +107,13 @@ class InboundFilter:
             messages.TIMEOUT_NOW: self._on_timeout_now,
             messages.TERM: self._on_term,
             messages.APPEND_PROGRESS: self._on_append_progress,
-            messages.LEARN: teaching.on_learn,
+            messages.LEARN: legacy_repair.on_learn,
         }
 
     def attach(self, core: "Core") -> None:
         """Sets the core, which needs this object to be constructed first."""
         self._core = core
-        self._teaching.attach(core)
+        self._legacy_repair.attach(core)
 
     def step(self, sender: NodeId, message: list[object]) -> bool:
         """See `RaftGroup.step`."""
@@ -159,7 +159,7 @@ class InboundFilter:
         now, nbytes = self._clock.monotonic(), 0
         for entry in append.entries:
             nbytes += len(entry[0])
-        if nbytes and not self._has_room(nbytes, now):
+        if nbytes and not self._has_capacity(nbytes, now):
             # The disk is full: accept the heartbeat, but no entries.
             append.entries = []
         elif append.level and not self._note_level(append.level):
@@ -241,7 +241,7 @@ class InboundFilter:
             )
 
     def _reply_to_append(self, peer: NodeId, message: Mapping[str, object]) -> None:
-        # Rows 3 and 4: the core's reply has no term and no reference to the message it answers.
+        # The core's reply has no term and no reference to the message it answers.
         append = self._handling
         if append is None:
             raise InvariantBrokenError(
@@ -249,7 +249,7 @@ class InboundFilter:
             )
         next_index = cast(int, message["next_node_idx"])
         reset, success = bool(message["reset"]), bool(message["success"])
-        if reset and not self._has_room(self._config.message_bytes, self._clock.monotonic()):
+        if reset and not self._has_capacity(self._config.message_bytes, self._clock.monotonic()):
             # Do not ask for entries while the disk is full: they would be refused, and asked for
             # again at once.
             reset = False
@@ -274,8 +274,8 @@ class InboundFilter:
         )
         self._outbox.send_synced((peer, reply + self._signature))
 
-    def _has_room(self, nbytes: int, now: float) -> bool:
-        return now >= self._take_from and self._wal.has_room(nbytes)
+    def _has_capacity(self, nbytes: int, now: float) -> bool:
+        return now >= self._take_from and self._wal.has_capacity(nbytes)
 
     def _first_to_send_anew(self, prev_index: int, term: int) -> int:
         """The next entry to request after entry `prev_index` turned out to have another term.
@@ -360,7 +360,7 @@ class InboundFilter:
         if candidate != self._members.own.number or not self._members.counts(sender, voter):
             return
         if term != self._core.term or (term, sender) in self._voters:
-            return  # Row 14: the core counts messages, not voters.
+            return  # The core counts messages, not voters.
         self._voters = {each for each in self._voters if each[0] == term}
         self._voters.add((term, sender))
         was_leader = self._core.is_leader
@@ -478,6 +478,6 @@ class InboundFilter:
         self._core.step_down(term)
 
     def _tell_term(self, peer: NodeId) -> None:
-        # Row 32: tells a deposed leader or a late candidate the current term.
+        # Tells a deposed leader or a late candidate the current term.
         message = (messages.TERM, self._group_id, self._core.term)
         self._outbox.send_synced((peer, message))

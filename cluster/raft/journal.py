@@ -1,7 +1,7 @@
 """The consensus core's view of a group's log.
 
 The core truncates the log on every append_entries whose previous entry is not our last one, even if
-the entries agree (DESIGN.md row 2): a repeated heartbeat would delete entries that this replica has
+the entries agree: a repeated heartbeat would delete entries that this replica has
 acknowledged. So a truncation only *hides* entries here. Equal entries become visible again, the log
 is really cut at the first entry that differs, and `end_message` shows the remaining ones again.
 During a message, the core sees exactly the entries that the message verified, which are all it may

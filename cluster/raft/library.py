@@ -134,11 +134,11 @@ class PySyncObjAdapter(SyncObj):
         self._poller = _NoPoller()
 
     def set_peers(self, peers: tuple[NodeId, ...]) -> None:
-        """Rows 7-9: the other voters, whom it asks in an election and of whom it needs half."""
+        """The other voters, whom it asks in an election and of whom it needs half."""
         self._SyncObj__otherNodes = {Peer(node) for node in peers}
 
     def _checkCommandsToApply(self) -> None:
-        """Rows 18, 31: proposals are appended directly, never queued or forwarded."""
+        """Proposals are appended directly, never queued or forwarded."""
 
     def _applyCommand(
         self, command: bytes, callback: object, commandType: int | None = None
@@ -146,7 +146,7 @@ class PySyncObjAdapter(SyncObj):
         raise InvariantBrokenError("the Raft library's own command queue must not be used")
 
     def _SyncObj__applyLogEntries(self) -> bool:
-        """Rows 20, 21, 24, 30: the group applies entries itself, in limited batches, once they are
+        """The group applies entries itself, in limited batches, once they are
         synced."""
         return False
 
@@ -154,17 +154,17 @@ class PySyncObjAdapter(SyncObj):
         raise InvariantBrokenError("the Raft library must not apply entries itself")
 
     def _SyncObj__changeCluster(self, request: object) -> bool:
-        """Rows 7-9: the group has configuration entries of its own."""
+        """The group has configuration entries of its own."""
         return False
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:
         raise InvariantBrokenError("the Raft library's dump files must not be used")
 
     def _SyncObj__tryLogCompaction(self) -> None:
-        """Rows 10-13, 27: snapshots and compaction are made elsewhere."""
+        """Snapshots and compaction are made elsewhere."""
 
     def _SyncObj__generateRaftTimeout(self) -> float:
-        """Row 26: the core calls this exactly when the deadline restarts; the group keeps the
+        """The core calls this exactly when the deadline restarts; the group keeps the
         deadline."""
         self._events.core_resets_deadline()
         return inf
@@ -180,7 +180,7 @@ class PySyncObjAdapter(SyncObj):
         return self._journal.light_entries(fromIDx, count)
 
     def _SyncObj__sendAppendEntries(self) -> None:
-        """Rows 4, 13, 27-29: the group sends entries, with a window per follower and without
+        """The group sends entries, with a window per follower and without
         chunks."""
 
 

@@ -1,6 +1,6 @@
 """Who belongs to a group: the newest configuration in its log, committed or not.
 
-Every replica answers every request. Whoever counts the answers ignores replicas that its own
+Every replica answers every request. Whoever counts the responses ignores replicas that its own
 newest configuration does not name as voters. So an empty disk can harm nothing.
 """
 
@@ -54,7 +54,7 @@ class Membership:
                 self.added(entry.data)
 
     def counts(self, node: NodeId, number: int) -> bool:
-        """Whether the answers of this replica count towards a majority."""
+        """Whether the responses of this replica count towards a majority."""
         return self._numbers.get(node, -1) == number
 
     def at(self, index: int) -> Configuration:

@@ -1,10 +1,10 @@
 """Messages between the replicas of a group: flat tuples, as they are sent.
 
-Every message but a pulse starts with (kind, group). Received messages must pass a `decode_*`
-function, which checks their shape and ranges. Entries carry our bytes, never pickle (DESIGN.md row
-24), and the core's code-version or membership entries are refused.
+Every message but a node heartbeat starts with (kind, group). Received messages must pass a
+`decode_*` function, which checks their shape and ranges. Entries carry our bytes, never pickle, and
+the core's code-version or membership entries are refused.
 
-Replies end with the number of the replica that gives them. A founding replica leaves it out, so
+Replies end with the number of the replica that gives them. A bootstrap replica leaves it out, so
 releases that know no others understand it.
 """
 
@@ -38,7 +38,7 @@ LEARN: Final = 14
 LEARN_TARGET: Final = 15
 """These three are for releases before 0.12.0: see `legacy_repair.py`."""
 
-PULSE: Final = 16
+NODE_HEARTBEAT: Final = 16
 """For all groups of two nodes. It has the group and term of each one that the sender leads."""
 VOTE_NOTICE: Final = 17
 """Announces a VOTE with the same fields. Only for peers that tell their timing."""
@@ -248,7 +248,7 @@ def decode_probe(fields: list[object]) -> Probe:
     return Probe(_number(fields[0]), _number(fields[1]))
 
 
-def decode_pulse(fields: list[object]) -> dict[int, int]:
+def decode_node_heartbeat(fields: list[object]) -> dict[int, int]:
     """The term of each group that the sender leads."""
     numbers = _numbers(fields, len(fields) // 2 * 2)
     return {numbers[at]: numbers[at + 1] for at in range(0, len(numbers), 2)}

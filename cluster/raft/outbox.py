@@ -1,8 +1,7 @@
 """Outgoing messages, and the syncs that they wait for.
 
 Messages that depend on nothing in this node's log are sent early. Others wait until their records
-are synced: an acknowledgement, a vote, and a vote request, which includes the candidate's own vote
-(DESIGN.md rows 5, 6 and 35).
+are synced: an acknowledgement, a vote, and a vote request, which includes the candidate's own vote.
 """
 
 from collections import deque
@@ -27,7 +26,7 @@ class SyncedLog(Protocol):
         """Number of records that are synced."""
         ...
 
-    def has_room(self, nbytes: int) -> bool:
+    def has_capacity(self, nbytes: int) -> bool:
         """Whether this many bytes may be appended now; false while the disk is full."""
         ...
 

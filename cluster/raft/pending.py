@@ -12,7 +12,7 @@ class PendingTable(Generic[T]):
     """Maps positions of own proposals to their waiters, in log order.
 
     If leadership is lost, or another entry or a snapshot takes their place, the outcome is
-    *unknown*, never failed: the entry may still be committed (DESIGN.md rows 19 and 30).
+    *unknown*, never failed: the entry may still be committed.
     """
 
     def __init__(self) -> None:

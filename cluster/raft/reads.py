@@ -1,8 +1,8 @@
 """ReadIndex: linearizable reads without a log entry (Raft thesis section 6.4).
 
 The read index is the commit index noted *before* a probe is sent. The reply must repeat the round
-and the term, so a delayed reply from before another leader's election confirms nothing (DESIGN.md
-row 25; etcd-io/etcd#20418 reused a confirmation). Probes do not depend on the log, so unlike
+and the term, so a delayed reply from before another leader's election confirms nothing
+(etcd-io/etcd#20418 reused a confirmation). Probes do not depend on the log, so unlike
 append_entries replies they need not wait for a disk.
 
 One round serves all waiting reads; a reply to a round also confirms every earlier one. A round asks

@@ -1,7 +1,7 @@
 """A leader's record of its followers, and the entries it sends them.
 
 The consensus core would send without limit, move its next index back on every acknowledgement, and
-answer a reset once per outstanding message (DESIGN.md rows 4 and 29). Here each follower has a
+answer a reset once per outstanding message. Here each follower has a
 window of unacknowledged bytes, an acknowledgement only moves forward, and a reset counts only if it
 answers a message sent after the last accepted reset.
 """
@@ -53,14 +53,14 @@ class Replication:
         log: "GroupLog",
         window_bytes: int,
         message_bytes: int,
-        has_room: Callable[[NodeId], bool],
+        has_capacity: Callable[[NodeId], bool],
         timing: "Timing",
     ) -> None:
         self._group_id = group_id
         self._log = log
         self._window_bytes = window_bytes
         self._message_bytes = message_bytes
-        self._has_room = has_room
+        self._has_capacity = has_capacity
         self._members = members
         self._expected: tuple[NodeId, ...] = ()
         self._followers: dict[NodeId, Follower] = {}
@@ -121,7 +121,7 @@ class Replication:
             self._sort()
 
     def majority_index(self, durable_index: int) -> int:
-        """The last entry that the leader and enough followers have synced (row 6)."""
+        """The last entry that the leader and enough followers have synced."""
         best = 0 if self._needed else durable_index
         if self._needed == 1:
             for follower in self._voters:
@@ -137,7 +137,9 @@ class Replication:
                 best = index
         return best
 
-    def look_around(self, now: float, pulses: "NodeHeartbeats", *, may_rest: bool) -> float:
+    def look_around(
+        self, now: float, node_heartbeats: "NodeHeartbeats", *, may_rest: bool
+    ) -> float:
         """Decides which followers rest. Returns when a majority was last heard."""
         last, self._now = self._log.last_index, now
         for follower in self._followers.values():
@@ -146,7 +148,7 @@ class Replication:
             if follower.was_probed:
                 follower.probed_at, follower.was_probed = now, False
             is_done = follower.is_content and follower.acked == last and follower.applied == last
-            follower.rests = may_rest and is_done and pulses.is_alive(follower.node)
+            follower.rests = may_rest and is_done and node_heartbeats.is_alive(follower.node)
         return self._by_majority([follower.heard_at for follower in self._voters])
 
     def on_probe_reply(self, peer: NodeId) -> None:
@@ -215,7 +217,7 @@ class Replication:
         return [follower.node for follower in self._linked if follower.needs_snapshot]
 
     def has_more(self, peer: NodeId) -> bool:
-        """Whether `peer` lacks entries that no message under way has."""
+        """Whether `peer` lacks entries that no message in progress has."""
         follower = self._followers.get(peer)
         if follower is None:
             return False
@@ -287,7 +289,7 @@ class Replication:
                 follower.needs_snapshot = follower.number != UNKNOWN
                 follower.next = self._log.base_index + 1
                 follower.forget_in_flight()
-            # All groups share the connection: without room, a later acknowledgement or tick
+            # All groups share the connection: without capacity, a later acknowledgement or tick
             # continues.
             while (
                 follower.next <= last_index
@@ -295,7 +297,7 @@ class Replication:
                 and follower.number != UNKNOWN
                 and follower.in_flight_bytes < self._window_bytes
                 and sent < _TURN_BYTES
-                and self._has_room(peer)
+                and self._has_capacity(peer)
             ):
                 batch = self._batch(shared, follower.next, last_index, commit, term)
                 outgoing.append((peer, batch.message))

@@ -71,7 +71,7 @@ class GroupConfig:
     group_id: int
     node_id: NodeId
     replicas: tuple[NodeId, ...]
-    """The nodes of the founding configuration, in order of preference."""
+    """The nodes of the bootstrap configuration, in order of preference."""
     election_min_s: float = ELECTION_TIMEOUT_S
     election_max_s: float = 1.0
     heartbeat_s: float = 0.1

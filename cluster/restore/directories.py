@@ -97,8 +97,8 @@ def _write_snapshots(states: States, number: int, paths: list[Path]) -> Snapshot
     store = states.open_store(number, folder)
     try:
         with store.write() as txn:
-            # What clients remember from after the cut must name nothing else: versions, tasks, and
-            # sessions, whose ids count in their lower half.
+            # What clients remember from after the restore point must name nothing else: versions,
+            # tasks, and sessions, whose ids count in their lower half.
             skip_numbers(txn, VERSIONS_APART, session=(1 + secrets.randbits(30)) << 32)
             # The former replicas would be the only voters. The row of members may stay: it names
             # the former cluster's id, so nodes ignore it.

@@ -119,7 +119,7 @@ class NodeCopies:
         return merged_keyrings([each.path for each in self._nodes], self._warn)
 
     def build(self, states: States, advance: Advance) -> list[CopyExtent]:
-        """Goes on with what an interrupted call with the same `identity` has left in `states`."""
+        """Continues with what an interrupted call with the same `identity` has left in `states`."""
         path = states.folder / _NOTE
         if path.exists():
             # Posts may have been delivered since, so nothing is built or marked again.

@@ -57,7 +57,7 @@ class NodeFiles:
         """Whether its cluster has the control partition."""
         self.partitions = {at for at in self.held.numbers if at != CONTROL or self.has_control}
         self.has_changed = self._has_ids or self.document().version > 0
-        """Whether the members may be others than at the founding."""
+        """Whether the members may be others than at the bootstrap."""
 
     def document(self) -> MembershipDocument:
         """The last members and plan that it has known."""

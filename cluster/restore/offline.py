@@ -60,7 +60,7 @@ class OfflineCaller:
         self.now_ms = max(states.at_ms, *stamps)
 
     def settle(self) -> None:
-        """Gives everything its effect that is due or under way between partitions.
+        """Gives everything its effect that is due or in progress between partitions.
 
         Posts and the cursors of events are numbered by partition, so they mean nothing elsewhere.
         """
@@ -85,7 +85,7 @@ class OfflineCaller:
         return export_objects(cast(Caller, self), namespace, prefix, after)
 
     async def call(self, body: Body, *, partition: int, **_: object) -> object:
-        """The answer to a request, which never waits."""
+        """The response to a request, which never waits."""
         if isinstance(body, ExportRead):
             with self.view(body.partition) as view:
                 return read_page(view, body, self.partition_count)
@@ -149,8 +149,8 @@ class OfflineCaller:
                     is_quiet = False
 
     def _deliver(self, source: int, target: int) -> None:
-        """The target skips posts that it had before the cut. Causes are stored before effects,
-        as an interrupted restore goes on with the stores."""
+        """The target skips posts that it had before the restore point. Causes are stored before
+        effects, as an interrupted restore continues with the stores."""
         self.states.replicas[source].store()
         with self.states.replicas[source].view() as (txn, _):
             numbers, posts = read_batch(txn, target, 0, _PAGE_BYTES)

@@ -75,7 +75,9 @@ def _check_runs(old: OfflineCaller, count: int, *, drop_runs: bool) -> None:
 
 def _settle(old: OfflineCaller) -> None:
     for number in old.partitions:
-        old.apply(number)  # So a restore that goes on does not compare it with the cut's digest.
+        old.apply(
+            number
+        )  # So a restore that continues does not compare it with the restore point's digest.
         with old.changing(number) as context:
             # In the copies of stopped nodes, a target may know later posts than their source.
             context.last_id += VERSIONS_APART

@@ -1,4 +1,4 @@
-"""Builds the states of a cut from the snapshots and logs of a backup."""
+"""Builds the states of a restore point from the snapshots and logs of a backup."""
 
 import errno
 import itertools
@@ -39,12 +39,13 @@ def replayed(
     on_compared: Callable[[RestorePoint], None] = lambda _: None,
     on_mismatch: Callable[[MismatchError], None] | None = None,
 ) -> Iterator[States]:
-    """The states at the last cut of a chain (`flo._backup.sets.chain_to`), kept in `folder`. That
-    is empty, or has what a call with the same chain has left since the machine was started.
+    """The states at the last restore point of a chain (`flo._backup.sets.chain_to`), kept in
+    `folder`. That is empty, or has what a call with the same chain has left since the machine was
+    started.
 
-    Every file is verified before it is used, and the states at every cut that has digests. Raises
-    BackupError, and OSError for `folder`; errors of the states in the block become these too.
-    With `on_mismatch`, a state that differs from its digest is only reported.
+    Every file is verified before it is used, and the states at every restore point that has
+    digests. Raises BackupError, and OSError for `folder`; errors of the states in the block become
+    these too. With `on_mismatch`, a state that differs from its digest is only reported.
     """
     first = read_manifest(chain[0])
     with plain_errors(folder), States(folder, first.partition_count) as states:
@@ -64,8 +65,8 @@ def replay(
     *,
     checked: Container[Path] = (),
 ) -> list[RestorePoint]:
-    """Adds some partitions to `states`; returns the cuts that have all digests. The rows of the
-    `checked` snapshots are known to be intact."""
+    """Adds some partitions to `states`; returns the restore points that have all digests. The rows
+    of the `checked` snapshots are known to be intact."""
     rest = iter(cuts)
     first, compared = next(rest), list[RestorePoint]()
     with _naming_entry(states):
@@ -138,7 +139,8 @@ def _load(
 
 
 class _Log:
-    """Applies the entries of one cut after the other, but for those that a state has already."""
+    """Applies the entries of one restore point after the other, but for those that a state has
+    already."""
 
     def __init__(self, states: States, ends: dict[int, int], advance: Advance) -> None:
         self._states = states

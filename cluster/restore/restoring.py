@@ -75,7 +75,7 @@ class Report(NamedTuple):
     partitions: int = 0
     replication: int = 0
     manifest: str | None = None
-    """Of the cut; None for the directories of nodes."""
+    """Of the restore point; None for the directories of nodes."""
     copies: Sequence[CopyExtent] = ()
     objects: int | None = None
     """How many were placed anew; None with the same number of partitions."""
@@ -187,7 +187,8 @@ class _Backup:
             choose(request.sources[0], request.at_ms), checks_files=not request.salvage
         )
         self.again = f" with --at '{moment(time_of(self._chain[-1])).partition(' (')[0]}'"
-        """Under `flo backup follow`, or for '2h ago', the same command would take a later cut."""
+        """Under `flo backup follow`, or for '2h ago', the same command would take a later restore
+        point."""
         self.name = self._chain[-1].name
         """Has the digest of the manifest, which has those of all other files."""
 

@@ -1,4 +1,4 @@
-"""Keeps an unfinished restore where no node takes it for its data, and the next try finds it.
+"""Keeps an unfinished restore where no node takes it for its data, and the next attempt finds it.
 
 restore.part/work/      the states, and `plan`: what they are built from, and in which boot
 restore.part/result/    the new directories, while they are written
@@ -33,7 +33,8 @@ class StagingDirectory:
     """Works inside the empty directory `path`, which may be a volume of its own. `folders` are the
     nodes' directories in it; "" is itself. Raises BackupError and OSError.
 
-    A BackupError or a failing disk deletes all work. After anything else, the next try goes on.
+    A BackupError or a failing disk deletes all work. After anything else, the next attempt
+    continues.
     """
 
     def __init__(self, path: Path, folders: Collection[str]) -> None:
@@ -45,7 +46,7 @@ class StagingDirectory:
         self.work = self._folder / "work"
         self.result = self._folder / "result"
         self.placed = self._folder / "placed"
-        """For states that the next try does not use."""
+        """For states that the next attempt does not use."""
 
     def __enter__(self) -> "StagingDirectory":
         self._was_there = self._path.exists()
@@ -70,7 +71,7 @@ class StagingDirectory:
         os.close(self._lock)
 
     def finished(self, asked: object) -> list[Any] | None:
-        """The report of a try that lacks only `publish`, or None."""
+        """The report of an attempt that lacks only `publish`, or None."""
         if not self._ready.exists():
             return None
         was_asked, report = json.loads(self._report.read_bytes())

@@ -24,7 +24,8 @@ def try_restore(
     on_mismatch: Callable[[MismatchError], None] | None = None,
     checked: Container[Path] = (),
 ) -> int:
-    """Returns how many cuts have all digests. Deletes `folder`, and raises as `replayed` does."""
+    """Returns how many restore points have all digests. Deletes `folder`, and raises as `replayed`
+    does."""
     first = next(iter(cuts()))
     compared: list[RestorePoint] = []
     shutil.rmtree(folder, ignore_errors=True)

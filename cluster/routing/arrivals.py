@@ -1,8 +1,9 @@
-"""Keeps the tries of another node in their order, although they come over several links.
+"""Keeps the attempts of another node in their order, although they come over several links.
 
-Sessions make a retry harmless only if no earlier try runs after it. A dequeue that found nothing is
-not remembered, so its late copy would take a message for a caller who has gone. One link keeps the
-order by itself; a call that was held up in a cut link, or is still blocked here, does not.
+Sessions make a retry harmless only if no earlier attempt runs after it. A dequeue that found
+nothing is not remembered, so its late copy would take a message for a caller who has gone. One link
+keeps the order by itself; a call that was held up in a cut link, or is still blocked here, does
+not.
 """
 
 from collections.abc import Callable
@@ -23,15 +24,15 @@ class _LatestAttempt:
 
 
 class AttemptOrdering:
-    """An origin is a process, known by its token; it numbers its tries upwards. `on_moved` gets an
-    origin and a link when the origin's calls begin to come over that link."""
+    """An origin is a process, known by its token; it numbers its attempts upwards. `on_moved` gets
+    an origin and a link when the origin's calls begin to come over that link."""
 
     def __init__(self, on_moved: Callable[[int, NodeId], None]) -> None:
         self._on_moved = on_moved
         self._latest: dict[int, _LatestAttempt] = {}
 
     def admit(self, origin: int, call_id: int, link: NodeId) -> bool:
-        """False if a later try of the origin has overtaken this one."""
+        """False if a later attempt of the origin has overtaken this one."""
         latest = self._latest.get(origin)
         if latest is None:
             if len(self._latest) >= _ORIGINS_MAX:

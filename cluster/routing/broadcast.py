@@ -1,6 +1,6 @@
 """Asks this node and all connected ones the same question, outside the log and at most once.
 
-Every node takes the questions of one asker in their order. Redis clients publish this way.
+Every node takes the questions of one requester in their order. Redis clients publish this way.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ ANSWER: Final = 51
 """Kinds of peer messages: `[kind, number of the question, packed content]`."""
 
 PATIENCE_S: Final = 0.1
-"""How long an answer may take, beyond the round trip."""
+"""How long a response may take, beyond the round trip."""
 WINDOW_BYTES: Final = 1 << 20
-"""Of the questions that a peer has not answered. It leaves Raft most of the link's room, and bounds
-what the peer must hold."""
+"""Of the questions that a peer has not answered. It leaves Raft most of the link's capacity, and
+bounds what the peer must hold."""
 BACKLOG_BYTES_MAX: Final = 32 << 20
 """Of the questions that wait for one node; further ones do not reach it."""
 WORK_PER_PASS: Final = 2000
@@ -45,11 +45,11 @@ _SHORT_BYTES: Final = 4096
 
 Parts: TypeAlias = tuple[object, ...]
 Work: TypeAlias = "Generator[int, None, Parts]"
-"""Yields how much it has worked, and returns the answer."""
+"""Yields how much it has worked, and returns the response."""
 
 
 class Poll:
-    """One question, which carries this many `messages`, and its answers so far."""
+    """One question, which carries this many `messages`, and its responses so far."""
 
     __slots__ = ("answers", "asked_at", "awaited", "messages", "nbytes", "number", "on_done")
 
@@ -87,10 +87,10 @@ class _Node:
 
 
 class _Job:
-    __slots__ = ("asker", "nbytes", "number", "work")
+    __slots__ = ("nbytes", "number", "requester", "work")
 
-    def __init__(self, asker: _Node, number: int, nbytes: int, work: Work) -> None:
-        self.asker = asker
+    def __init__(self, requester: _Node, number: int, nbytes: int, work: Work) -> None:
+        self.requester = requester
         self.number = number
         self.nbytes = nbytes
         self.work = work
@@ -123,7 +123,7 @@ class Broadcast:
         self._is_scheduled = False
 
     def ask(self, question: Parts, messages: int = 0) -> Poll:
-        """The poll may be complete at once. An answer that is missing or late is left out."""
+        """The poll may be complete at once. A response that is missing or late is left out."""
         packed, own = pack(question), self._own
         self._asked += 1
         poll = Poll(self._asked, len(packed) + _QUESTION_BYTES, messages, self._clock.monotonic())
@@ -194,7 +194,7 @@ class Broadcast:
             if self._send(peer, [QUESTION, poll.number, packed]):
                 peer.asked.append(poll)
                 peer.asked_bytes += poll.nbytes
-            else:  # Too many large messages wait. No answer would ever free its place.
+            else:  # Too many large messages wait. No response would ever free its place.
                 self.dropped["peer"] += poll.messages
 
     def _send(self, peer: _Node, message: list[object]) -> bool:
@@ -217,7 +217,7 @@ class Broadcast:
 
     def _work(self) -> None:
         if self._is_working:
-            return  # An answer has made its client ask again.
+            return  # A response has made its client ask again.
         self._is_working = True
         try:
             while self._jobs and (self._worked < WORK_PER_PASS or self.devices is None):
@@ -229,7 +229,7 @@ class Broadcast:
             self._schedule()
 
     def _advance(self, job: _Job) -> Parts | None:
-        """Returns the answer when the job is done."""
+        """Returns the response when the job is done."""
         try:
             # Compiled, `next` would drop the value of the end.
             self._worked += job.work.__next__()
@@ -237,20 +237,20 @@ class Broadcast:
             answer: Parts = end.value
             return answer
         except (ValueError, TypeError, IndexError):
-            logger.exception("failed to handle a broadcast request from node %d", job.asker.id)
+            logger.exception("failed to handle a broadcast request from node %d", job.requester.id)
             return ()
         return None
 
     def _finish(self, job: _Job, answer: Parts) -> None:
-        asker = job.asker
-        if asker is self._own:
-            self._answered(asker, job.number, answer)
-        elif self.devices is not None and self._peers.get(asker.id) is asker:
+        requester = job.requester
+        if requester is self._own:
+            self._answered(requester, job.number, answer)
+        elif self.devices is not None and self._peers.get(requester.id) is requester:
             packed = pack(answer)
             is_long = len(packed) > job.nbytes + _SHORT_BYTES
-            if is_long and not self.devices.network.has_room(asker.id):
+            if is_long and not self.devices.network.has_capacity(requester.id):
                 packed = pack(())
-            self._send(asker, [ANSWER, job.number, packed])
+            self._send(requester, [ANSWER, job.number, packed])
 
     def _schedule(self) -> None:
         if not self._is_scheduled and self.devices is not None:

@@ -30,7 +30,7 @@ class CallOwner(Protocol):
     """Routes calls and owns their resources. The dispatcher implements it."""
 
     def try_again(self, call: "Call", leader: NodeId) -> None:
-        """Retries the call after a try without a result. `leader` is the node to try, 0 if
+        """Retries the call after an attempt without a result. `leader` is the node to try, 0 if
         unknown."""
         ...
 
@@ -40,7 +40,7 @@ class CallOwner(Protocol):
         ...
 
     def timeout_refusal(self, call: "Call") -> Refusal:
-        """The answer to a call whose deadline has passed."""
+        """The response to a call whose deadline has passed."""
         ...
 
     def forget(self, call: "Call") -> None:
@@ -76,6 +76,7 @@ class Call(BlockingCallWaiter):
         "deadline",
         "dispatcher",
         "done",
+        "extended_until",
         "finished",
         "floor",
         "forwarded_as",
@@ -86,7 +87,6 @@ class Call(BlockingCallWaiter):
         "lost_at",
         "may_wait_elsewhere",
         "node_session",
-        "overtime_until",
         "partition",
         "place",
         "redirects",
@@ -124,7 +124,7 @@ class Call(BlockingCallWaiter):
         """Set if the session belongs to this node, because the client sent none. `session` is 0
         until it is open."""
         self.deadline = 0.0
-        self.overtime_until = 0.0
+        self.extended_until = 0.0
         """The latest deadline that `DeadlineExtension` gives it; 0 until its first has passed."""
         self.alone_until = inf
         """From then on, it is refused if this node is cut off from the others."""
@@ -132,14 +132,14 @@ class Call(BlockingCallWaiter):
         self.place = 0
         """Where `Deadlines` keeps it."""
         self.ambiguous = False
-        """An earlier try may have taken effect."""
+        """An earlier attempt may have taken effect."""
         self.lost_at = inf
-        """When the answer to such a try was last given up."""
+        """When the response to such an attempt was last given up."""
         self.in_progress = False
-        """Submitted here or forwarded, without an answer yet."""
+        """Submitted here or forwarded, without a response yet."""
         self.forwarded_to: NodeId = 0
         self.forwarded_as = 0
-        """The node that the latest try was forwarded to (0 if it runs here), and its id on that
+        """The node that the latest attempt was forwarded to (0 if it runs here), and its id on that
         link."""
         self.relayed_to: NodeId = 0
         """The node to which that one passes it on; 0 for none."""
@@ -156,7 +156,7 @@ class Call(BlockingCallWaiter):
         self.waits_here: LeaderWait | None = None
         """Set while the call runs or is blocked at this node's replica."""
         self.may_wait_elsewhere = False
-        """It blocks for Flo's client, which goes on at another node after a refusal."""
+        """It blocks for Flo's client, which continues at another node after a refusal."""
         self.is_sent_away = False
 
     def asked(self, now: float) -> BlockingRequest:
@@ -221,8 +221,8 @@ class Call(BlockingCallWaiter):
     # --- the end ---
 
     def stop_waiting(self) -> None:
-        """Unblocks the call: it answers `EMPTY`, unless a try is in progress or its answer was
-        lost. Then it answers with the result of that try."""
+        """Unblocks the call: it answers `EMPTY`, unless an attempt is in progress or its response
+        was lost. Then it answers with the result of that try."""
         if self.finished:
             return
         self.wait_until = 0.0
@@ -241,8 +241,8 @@ class Call(BlockingCallWaiter):
         return self.may_wait_elsewhere or (self.is_write and self.alone_until != inf)
 
     def send_away(self) -> None:
-        """This node stops. If the client can go on at another one, the call waits neither for data
-        nor for a majority: the client's other requests wait until its connection closes."""
+        """This node stops. If the client can continue at another one, the call waits neither for
+        data nor for a majority: the client's other requests wait until its connection closes."""
         if self.alone_until != inf:
             self.alone_until = 0.0
         if self.wait_until and self.can_be_sent_away:
@@ -250,7 +250,7 @@ class Call(BlockingCallWaiter):
             self.stop_waiting()
 
     def cancel(self) -> None:
-        """Ends the call without an answer. This does not undo a command that ran."""
+        """Ends the call without a response. This does not undo a command that ran."""
         if not self.finished:
             self.finished = True
             self.dispatcher.forget(self)
@@ -266,7 +266,7 @@ class Call(BlockingCallWaiter):
         self.done(outcome)
 
     def refusal(self, reason: Reason, message: str) -> Refusal:
-        """Refuses this try. If an earlier one may have run, the answer says so."""
+        """Refuses this attempt. If an earlier one may have run, the response says so."""
         if self.ambiguous:
             return refusals.answer_lost(f"{message}; an earlier attempt may have taken effect")
         return Refusal(reason, Ran.NO, message)
@@ -293,7 +293,7 @@ class Call(BlockingCallWaiter):
 def answering(
     answer: Callable[[Result], wire.Result | Refusal], done: "DoneCallback"
 ) -> Callable[[Outcome], None]:
-    """The callback of a call: passes `done` the answer that `answer` makes of a success."""
+    """The callback of a call: passes `done` the response that `answer` makes of a success."""
 
     def finished(outcome: Outcome) -> None:
         if isinstance(outcome, Refusal):

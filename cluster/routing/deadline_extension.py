@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from cluster.raft.types import NodeId
     from cluster.routing.partitions import LocalPartition
 
-OVERTIME_MAX_S: Final = 120.0
+EXTENSION_MAX_S: Final = 120.0
 _NOTICES_PER_TIMEOUT: Final = 8
 
 
@@ -78,5 +78,5 @@ class DeadlineExtension:
             heard_at = max(heard_at, self._transferred_at.get(call.forwarded_to, -inf))
         if heard_at == -inf or call.alone_until != inf:
             return 0.0
-        call.overtime_until = call.overtime_until or call.deadline + OVERTIME_MAX_S
-        return min(heard_at + self._timeout_s, call.overtime_until)
+        call.extended_until = call.extended_until or call.deadline + EXTENSION_MAX_S
+        return min(heard_at + self._timeout_s, call.extended_until)

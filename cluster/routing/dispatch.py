@@ -36,7 +36,7 @@ _MARGIN_S: Final = 0.1
 _REDIRECTS_MAX: Final = 3
 _RETRIES, _RETRIES_PER_TICK = 4096, 256
 """How many parked calls of one partition are retried at once after news, and per tick. Without a
-leader, or without room on the link to it, all of them would only be parked again."""
+leader, or without capacity on the link to it, all of them would only be parked again."""
 _ALONE_MAX_S: Final = 1.0
 """How long a call waits here for a leader while this node cannot reach a majority of the replicas.
 The others may have elected one, which the client can reach."""
@@ -72,11 +72,15 @@ class Dispatcher(CallOwner):
         self._peer_calls_max = limits.peer_calls_max
         self._admission = admission
         self.timeout_s = request_timeout_ms / 1000
-        self.overtime = overtime = DeadlineExtension(
+        self.deadline_extension = deadline_extension = DeadlineExtension(
             partitions, forwarding.tell_working, self.timeout_s
         )
-        forwarding.on_working = lambda partition: overtime.hear(partition, clock.monotonic())
-        forwarding.on_cause = lambda call, at: overtime.note_cause(call, at, clock.monotonic())
+        forwarding.on_working = lambda partition: deadline_extension.hear(
+            partition, clock.monotonic()
+        )
+        forwarding.on_cause = lambda call, at: deadline_extension.note_cause(
+            call, at, clock.monotonic()
+        )
         self._request_turn = request_turn
         self.on_tick: list[Callable[[float], None]] = []
         self._hints: dict[int, NodeId] = dict.fromkeys(replicas, 0)
@@ -189,7 +193,8 @@ class Dispatcher(CallOwner):
             self._unpark(partition)
 
     def hear_leader(self, node: NodeId, terms: Mapping[int, int]) -> None:
-        """Notes the partitions that a node leads by its pulse, where no replica here knows."""
+        """Notes the partitions that a node leads by its node heartbeat, where no replica here
+        knows."""
         for partition in self._reach.newly_led(terms):
             local = self._partitions.get(partition)
             if local is None or not local.serves:
@@ -204,7 +209,7 @@ class Dispatcher(CallOwner):
 
     def note_transfer(self, node: NodeId) -> None:
         """Notes that a part of a large message has come from a node, or reached it."""
-        self.overtime.note_transfer(node, self.clock.monotonic())
+        self.deadline_extension.note_transfer(node, self.clock.monotonic())
 
     def peer_changed(self) -> None:
         """Retries parked calls: a peer has come or gone, so there may be a route for them."""
@@ -216,8 +221,8 @@ class Dispatcher(CallOwner):
         now = self.clock.monotonic()
         for listener in self.on_tick:
             listener(now)
-        self.overtime.tick(now)
-        self._deadlines.expire(now, self.overtime.deadline_of)
+        self.deadline_extension.tick(now)
+        self._deadlines.expire(now, self.deadline_extension.deadline_of)
         self._follow_routes(now)
         for partition in sorted(self._parked.calls):
             self._unpark(partition, _RETRIES_PER_TICK)
@@ -449,7 +454,7 @@ class Dispatcher(CallOwner):
         self._leave_silent()
 
     def _recall(self, calls: list[Call]) -> None:
-        """Parks forwarded calls as "may have run". Late answers find no call."""
+        """Parks forwarded calls as "may have run". Late responses find no call."""
         for call in calls:
             if call.dispatcher is self:  # Others, as those of a backup, are for that very node.
                 self._forwarding.forget(call)

@@ -10,12 +10,12 @@ from cluster.routing.dispatch import Dispatcher
 
 _POLL_S: Final = 0.002
 _QUIET_PASSES: Final = 3
-"""An answer causes the next call within fewer passes of the event loop."""
+"""A response causes the next call within fewer passes of the event loop."""
 
 
 async def end_waits(dispatcher: Dispatcher, timeout_s: float) -> None:
     """Sends the blocked calls of Flo's clients to other nodes from now on. A take that is in
-    progress may have leased something, so this waits for its answer."""
+    progress may have leased something, so this waits for its response."""
     dispatcher.send_away()
     await _drain(dispatcher, lambda call: call.waits and call.is_write, timeout_s)
 
@@ -28,7 +28,7 @@ async def finish_releases(dispatcher: Dispatcher, timeout_s: float) -> None:
 async def _drain(
     dispatcher: Dispatcher, is_awaited: Callable[[Call], bool], timeout_s: float
 ) -> None:
-    """Waits for the answers to these calls, and to those that their answers cause."""
+    """Waits for the responses to these calls, and to those that their responses cause."""
     now = asyncio.get_running_loop().time
     until, quiet_passes = now() + timeout_s, 0
     while quiet_passes < _QUIET_PASSES and now() < until:

@@ -1,4 +1,4 @@
-"""Forwards calls to the leader of their partition on another node, and returns the answers."""
+"""Forwards calls to the leader of their partition on another node, and returns the responses."""
 
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, cast
@@ -55,7 +55,7 @@ class MessageSender(Protocol):
 
     def connected(self, node_id: NodeId) -> bool: ...
 
-    def has_room(self, node_id: NodeId) -> bool:
+    def has_capacity(self, node_id: NodeId) -> bool:
         """False if the peer reads too slowly."""
         ...
 
@@ -111,10 +111,10 @@ class CallForwarder:
         self.node_calls: dict[int, _NodeCall] = {}
         """By code, what this node runs itself for another one; see `cluster.backup.node_calls`."""
         self.losses: dict[NodeId, int] = {}
-        """How often the link to each node was lost. If it has changed since a request, the answer
+        """How often the link to each node was lost. If it has changed since a request, the response
         must not be sent."""
         self.routes = Routes(token, self._send)
-        self.transit = CallRelay(self.routes, self._send, self.has_room)
+        self.transit = CallRelay(self.routes, self._send, self.has_capacity)
         self._arrivals = AttemptOrdering(self._end_waits_of_other_links)
 
     def is_connected(self, node: NodeId) -> bool:
@@ -124,7 +124,7 @@ class CallForwarder:
         """Sends the call to `node`, which passes it on if `relayed_to` names another one. Returns
         false if it sent nothing, because the node is not connected or reads too slowly: beyond its
         limit, the link would be closed."""
-        if not self._network.has_room(node):
+        if not self._network.has_capacity(node):
             return False
         call_id = self._next_id = self._next_id + 1
         out, floor = self._out, call.floor
@@ -177,8 +177,8 @@ class CallForwarder:
             self._send(node, [FORWARD_CANCEL, call.partition, call_id])
 
     def stop(self, call: "Call") -> None:
-        """Makes the other node answer a blocked call now: with the result of a try in progress, or
-        with `EMPTY`."""
+        """Makes the other node answer a blocked call now: with the result of an attempt in
+        progress, or with `EMPTY`."""
         node, call_id = call.forwarded_to, call.forwarded_as
         if call_id in self._out_waits.get(node, {}):
             self._send(node, [FORWARD_STOP, call.partition, call_id])
@@ -271,7 +271,7 @@ class CallForwarder:
             self.node_calls[code](args, waiter.on_result)
         elif not is_read(code, args):
             waiter.on_result((Reason.UNKNOWN_OP,))
-        elif not self._network.has_room(node):
+        elif not self._network.has_capacity(node):
             waiter.on_unknown()  # Do not read what cannot be sent.
         elif mode == STALE:
             partition.read_stale(code, args, waiter)
@@ -294,7 +294,7 @@ class CallForwarder:
             waiting, waiter.partition_id, origin
         )
         waiting.start()
-        # A call that is parked without a try needs ticks too, and the partition may be asleep.
+        # A call that is parked without an attempt needs ticks too, and the partition may be asleep.
         self._request_turn(partition.partition_id)
 
     def _end_waits_of_other_links(self, origin: int, link: NodeId) -> None:
@@ -367,8 +367,8 @@ class CallForwarder:
             calls = self._out_waits.get(node)
         return None if calls is None else calls.pop(call_id, None)
 
-    def has_room(self, node: NodeId) -> bool:
-        return self._network.has_room(node)
+    def has_capacity(self, node: NodeId) -> bool:
+        return self._network.has_capacity(node)
 
     def tell_arguments(
         self, node: NodeId, partition_id: int, call_id: int, args: tuple[object, ...]
@@ -403,7 +403,7 @@ class _ForwardedCall:
     """Sends the outcome of another node's call back. Implements `BlockingCallWaiter`.
 
     It answers over the link that the call came from, or not at all: the other node may have
-    restarted since, and reused the id for another call (row 18 of `cluster/raft/DESIGN.md`).
+    restarted since, and reused the id for another call.
     """
 
     __slots__ = ("_forwarding", "_losses", "call_id", "node", "partition_id", "repeatable")
@@ -417,7 +417,7 @@ class _ForwardedCall:
         self.call_id = call_id
         self._losses = forwarding.losses.get(node, 0)
         self.repeatable = False
-        """True for reads. Their answers may be dropped, as the other node then retries a little
+        """True for reads. Their responses may be dropped, as the other node then retries a little
         later."""
 
     @property
@@ -427,7 +427,7 @@ class _ForwardedCall:
 
     def on_result(self, result: Result) -> None:
         forwarding, node = self._forwarding, self.node
-        if self.repeatable and not forwarding.has_room(node):
+        if self.repeatable and not forwarding.has_capacity(node):
             self._reply(UNKNOWN, 0)
         elif forwarding.losses.get(node, 0) == self._losses:
             fields: Any = result  # A cast would be a call.
@@ -483,7 +483,7 @@ def _asked(
     session, sequence, wait_ms = numbers
     is_write = not is_read(code, args)
     if is_write and not session:
-        return None  # Each try of it might take something.
+        return None  # Each attempt of it might take something.
     if not _is_wait(code, args, is_write=is_write, head=(session, sequence, sequence)):
         return None
     wait_s = max(0, wait_ms) / 1000

@@ -1,4 +1,4 @@
-"""Combines the results of several partitions into one answer."""
+"""Combines the results of several partitions into one response."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ if TYPE_CHECKING:
 class Gather:
     """Waits for a result of each partition; the first refusal answers the whole request.
 
-    `room` is the byte budget for results that are kept until the last partition has answered.
+    `budget` is the byte budget for results that are kept until the last partition has answered.
     """
 
     def __init__(
         self,
         count: int,
-        room: ByteBudget,
+        budget: ByteBudget,
         gathered: Callable[[dict[int, tuple[object, ...]]], None],
         refused: Callable[[Answer], None],
     ) -> None:
         self._asks_nobody = count == 0
         self._missing = count
-        self._room = room
+        self._budget = budget
         self._held_bytes = 0
         self._gathered = gathered
         self._refused = refused
@@ -53,16 +53,16 @@ class Gather:
             if refusal is None and not isinstance(outcome, Refusal) and outcome[0] != 0:
                 refusal = refusal_of(outcome)
             nbytes = bytes_in(outcome)
-            if refusal is None and not self._room.has(nbytes):
-                is_alone = self._room.taken == self._held_bytes and nbytes > LARGE_BYTES
-                refusal = values_too_long(self._room.bytes_max) if is_alone else SCANS_FULL
+            if refusal is None and not self._budget.has(nbytes):
+                is_alone = self._budget.taken == self._held_bytes and nbytes > LARGE_BYTES
+                refusal = values_too_long(self._budget.bytes_max) if is_alone else SCANS_FULL
             if refusal is not None:
                 self._missing = 0
                 self._end()
                 self._refused(refusal)
             elif not isinstance(outcome, Refusal):
                 self._results[partition] = outcome
-                self._room.take(nbytes)
+                self._budget.take(nbytes)
                 self._held_bytes += nbytes
                 self._missing -= 1
                 if not self._missing:
@@ -77,10 +77,10 @@ class Gather:
         if partition in self._results:
             freed = bytes_in(self._results[partition]) - bytes_in(result)
             self._results[partition] = result
-            self._room.give(freed)
+            self._budget.give(freed)
             self._held_bytes -= freed
 
     def _end(self) -> None:
         self._results = {}
-        self._room.give(self._held_bytes)
+        self._budget.give(self._held_bytes)
         self._held_bytes = 0

@@ -2,7 +2,7 @@
 
 It is retried whenever there may be data for it. Retrying the same command is safe: an empty result
 is not stored, and one that took something is, under its session and sequence number. So the sender
-repeats the call unchanged after a lost answer.
+repeats the call unchanged after a lost response.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class BlockingRequest:
         self.is_write = is_write
         self.wait_s = wait_s
         self.is_new = is_new
-        """The call has not queued before, and no earlier try may have taken something."""
+        """The call has not queued before, and no earlier attempt may have taken something."""
 
 
 class LeaderWait(Waiter):
@@ -117,7 +117,7 @@ class LeaderWait(Waiter):
         """Deadline in monotonic seconds; 0 after `stop`."""
 
     def start(self) -> None:
-        """Makes the first try. This may call the waiter before it returns."""
+        """Makes the first attempt. This may call the waiter before it returns."""
         asked, waiting = self._asked, self._partition.waiting
         if asked.is_new and takes_turns(asked.code) and waiting.has_any(self.topics[0]):
             # Existing data belongs to the calls that came first.
@@ -131,7 +131,7 @@ class LeaderWait(Waiter):
             self._try()
 
     def stop(self) -> None:
-        """Stops blocking: answers with the result of the try in progress, or with `EMPTY`."""
+        """Stops blocking: answers with the result of the attempt in progress, or with `EMPTY`."""
         self.wait_until = 0.0
         if self._is_parked:
             self._partition.waiting.cancel(self)
@@ -143,7 +143,7 @@ class LeaderWait(Waiter):
                 self._end((EMPTY,))
 
     def cancel(self) -> None:
-        """Ends the call without an answer. This does not undo a command that ran."""
+        """Ends the call without a response. This does not undo a command that ran."""
         self._is_over = True
         if self._is_parked:
             self._is_parked = False
@@ -177,7 +177,8 @@ class LeaderWait(Waiter):
     def wait_over(self) -> None:
         self._is_parked = False
         if self._is_held:
-            # Only another try can tell whether there is data, or what an earlier try has taken.
+            # Only another attempt can tell whether there is data, or what an earlier attempt has
+            # taken.
             self.wait_until = 0.0
             self._try()
         else:
@@ -254,7 +255,7 @@ class LeaderWait(Waiter):
         self._request_turn(partition.partition_id)
 
     def _resolve(self, args: tuple[object, ...]) -> None:
-        """Uses these arguments for all further tries: they say what the call waits for."""
+        """Uses these arguments for all further attempts: they say what the call waits for."""
         self._args = args
         self.topics = topics_of(self._asked.code, args) or self.topics
         self._waiter.on_arguments(args)

@@ -36,15 +36,15 @@ STALE: Final = 2
 WAIT: Final = 3
 WAIT_AGAIN: Final = 4
 MODES: Final = (READ, WRITE, STALE, WAIT, WAIT_AGAIN)
-"""The last two are blocking calls. WAIT_AGAIN: the call has queued before, or an earlier try may
-have taken something. Both send the milliseconds left to block in place of the floor, which is their
-sequence number."""
+"""The last two are blocking calls. WAIT_AGAIN: the call has queued before, or an earlier attempt
+may have taken something. Both send the milliseconds left to block in place of the floor, which is
+their sequence number."""
 
 RESULT: Final = 0
 NOT_LEADER: Final = 1
 UNKNOWN: Final = 2
 ARGUMENTS: Final = 3
-"""No answer yet: it has the call's resolved arguments."""
+"""No response yet: it has the call's resolved arguments."""
 ROUTES: Final = 4
 WORKING: Final = 5
 """A reply to no call as well, which releases up to 0.16.0 drop."""

@@ -31,7 +31,7 @@ ANSWER_BYTES_MAX: Final = 8 << 20
 
 Parts: TypeAlias = tuple[object, ...]
 Answer: TypeAlias = "Callable[[Parts], None]"
-"""The empty tuple is no answer."""
+"""The empty tuple is no response."""
 
 
 class NodeCalls:
@@ -60,7 +60,7 @@ class NodeCalls:
         return True
 
     def tell_all(self, subject: int, parts: Parts) -> None:
-        """Awaits no answers: no call has the number 0."""
+        """Awaits no responses: no call has the number 0."""
         packed = pack(parts)
         for node in self.peers():
             self._send(node, [CALL, 0, subject, packed])
@@ -111,9 +111,9 @@ class NodeCalls:
             answer(())
 
     def _send(self, node: NodeId, message: list[object]) -> bool:
-        """Leaves the room of a crowded link to Raft."""
+        """Leaves the capacity of a crowded link to Raft."""
         devices = self.devices
-        if devices is None or not devices.network.has_room(node):
+        if devices is None or not devices.network.has_capacity(node):
             return False
         devices.call_soon(devices.network.flush)
         return devices.network.send(node, message)

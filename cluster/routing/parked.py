@@ -1,4 +1,5 @@
-"""Calls that have no route for now: their partition has no leader, or the link to it no room."""
+"""Calls that have no route for now: their partition has no leader, or the link to it no
+capacity."""
 
 from collections.abc import Callable
 from math import inf
@@ -8,9 +9,9 @@ from cluster.routing.calls import Call
 
 _NONE: Final[list[Call]] = []
 _LOST_ANSWER_S: Final = 3.0
-"""How long a blocking call waits for a lost answer, which only this node can get: its repetition by
-the client is another call. What that answer has leased comes back when the lease ends. What it has
-consumed would not, so such a call waits for all of its time."""
+"""How long a blocking call waits for a lost response, which only this node can get: its repetition
+by the client is another call. What that answer has leased comes back when the lease ends. What it
+has consumed would not, so such a call waits for all of its time."""
 
 
 class ParkedCalls:

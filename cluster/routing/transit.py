@@ -24,11 +24,11 @@ class CallRelay:
     limits of the origins bound the number."""
 
     def __init__(
-        self, routes: Routes, send: messages.Send, has_room: Callable[[NodeId], bool]
+        self, routes: Routes, send: messages.Send, has_capacity: Callable[[NodeId], bool]
     ) -> None:
         self._routes = routes
         self._send = send
-        self._has_room = has_room
+        self._has_capacity = has_capacity
         self._last_id = 0
         self._calls: dict[int, _RelayedCall] = {}
         self._ids: dict[tuple[NodeId, int], int] = {}
@@ -44,7 +44,7 @@ class CallRelay:
             origin, origin_id, target, partition, mode in (messages.READ, messages.STALE)
         )
         token = self._routes.tokens.get(origin)
-        if token is not None and target in self._routes.offered and self._has_room(target):
+        if token is not None and target in self._routes.offered and self._has_capacity(target):
             self._last_id -= 1
             onward: list[object] = [messages.FORWARD, partition, self._last_id, *call[3:]]
             if self._send(target, [messages.RELAYED, token, origin_id, onward]):
@@ -59,7 +59,7 @@ class CallRelay:
             return
         if kind != messages.ARGUMENTS:
             self._remove(call_id)
-        if passed.is_read and not self._has_room(passed.origin):
+        if passed.is_read and not self._has_capacity(passed.origin):
             self._reply(passed, messages.UNKNOWN, 0)  # The origin asks again a little later.
         else:
             self._reply(passed, kind, content)

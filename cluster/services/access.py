@@ -3,7 +3,7 @@ nodes how far it is:
 
     [ACCESS, version in force, version confirmed, [[digest, last use], ...], [linked node, ...]]
 
-A node *confirms* a version when it is in force and on disk, and all calls that were under way
+A node *confirms* a version when it is in force and on disk, and all calls that were in progress
 before have ended. The message is the first on every link, and nothing is forwarded over the link
 before it. So a node that has missed a change learns of it before a request gets through.
 """
@@ -226,7 +226,7 @@ class ApiKeySync:
         self._was_outdated = is_outdated
         gate.is_behind = is_outdated or (gate.is_closed and now < self._alone_until)
         if is_outdated and not was_outdated:
-            # They were let in by keys that may be withdrawn.
+            # They were let in by keys that may be revoked.
             self._dispatcher.end_calls()
 
     def _is_settled(self, version: int) -> bool:

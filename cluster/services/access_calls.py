@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 _QUEUED_MAX: Final = 1000
 _CONFIRM_S: Final = 10.0
 _MARGIN_S: Final = 0.5
-"""The answer names the nodes that are late so long before the client's deadline."""
+"""The response names the nodes that are late so long before the client's deadline."""
 
 
 class _Decision(NamedTuple):
@@ -149,12 +149,12 @@ class AccessCalls:
         if asked.caller is not None:
             asked.caller.changes += 1
         change = _Change(asked, done)
-        performance = MultiStepExecution(
+        execution = MultiStepExecution(
             self._relay, asked, self._timeout_s, partial(self._decided, change)
         )
-        wait_s = min(_CONFIRM_S, performance.left_ms / 1000 - _MARGIN_S)
+        wait_s = min(_CONFIRM_S, execution.left_ms / 1000 - _MARGIN_S)
         change.until = self._relay.clock.monotonic() + wait_s
-        self._queued.append((performance, change))
+        self._queued.append((execution, change))
         self._begin_next()
 
     def _objection(self, asked: ClientRequest) -> Refusal | None:
@@ -176,9 +176,9 @@ class AccessCalls:
     def _begin_next(self) -> None:
         """A loop, as refusals that come at once would otherwise nest."""
         while self._queued and not self._is_changing and not self._is_beginning:
-            performance, change = self._queued.popleft()
+            execution, change = self._queued.popleft()
             self._is_changing = self._is_beginning = True
-            performance.begin(self._commit(change))
+            execution.begin(self._commit(change))
             self._is_beginning = False
 
     def _decided(self, change: _Change, answer: Answer) -> None:
@@ -202,7 +202,7 @@ class AccessCalls:
             if _is_stranger(change.asked):
                 return refusals.FIRST_KEY_ELSEWHERE
             if not decision.writes:
-                # An earlier try has done it, perhaps after the head was read.
+                # An earlier attempt has done it, perhaps after the head was read.
                 change.head, _ = yield from _read_head()
                 return Done()
             change.head = decision.head._replace(version=head.version + 1)
@@ -316,7 +316,8 @@ _REQUIRED_BY_SETTING: Final = _conflict('this node has access = "required": chan
 
 
 def _is_stranger(asked: ClientRequest) -> bool:
-    """Whether it comes from another machine, and has rights only because the cluster is open."""
+    """Whether it comes from another machine, and has permissions only because the cluster is
+    open."""
     caller = asked.caller
     return caller is not None and caller.grant is ANYBODY and not caller.origin.is_local
 

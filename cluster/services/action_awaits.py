@@ -1,6 +1,6 @@
 """Finds one task for a worker whose actions live in any number of partitions.
 
-The await takes in all of them at once. The first task is the answer; others are released at once,
+The await takes in all of them at once. The first task is the response; others are released at once,
 so no run waits at a node for a worker that is busy. The worker's next awaits ask those partitions
 in turn, or the fastest one would always win.
 """
@@ -62,14 +62,14 @@ class ActionAwaits:
         self._pasts: dict[Name, _AwaitHistory] = {}
         """Of the latest workers, the least recent first."""
 
-    def run(self, ask: ClientRequest, done: DoneCallback) -> BlockingRequest:
-        body = cast(ActionAwait, ask.body)
+    def run(self, client_request: ClientRequest, done: DoneCallback) -> BlockingRequest:
+        body = cast(ActionAwait, client_request.body)
         name = (body.namespace, body.worker)
         past = self._pasts.pop(name, None) or _AwaitHistory()
         self._pasts[name] = past
         if len(self._pasts) > _WORKERS_MAX:
             del self._pasts[next(iter(self._pasts))]
-        waiting = _Await(self._relay, self._workers, past, ask, done=done)
+        waiting = _Await(self._relay, self._workers, past, client_request, done=done)
         self._workers.look_up(name, waiting.begin)
         return waiting
 
@@ -83,17 +83,17 @@ class _Await:
         relay: Relay,
         workers: WorkerCalls,
         past: _AwaitHistory,
-        ask: ClientRequest,
+        client_request: ClientRequest,
         *,
         done: DoneCallback,
     ) -> None:
-        body = cast(ActionAwait, ask.body)
+        body = cast(ActionAwait, client_request.body)
         self._relay = relay
         self._workers = workers
         self._past = past
         self._body = body
-        self._context = without_session(ask.context)
-        self._first_context = ask.context
+        self._context = without_session(client_request.context)
+        self._first_context = client_request.context
         """For the partition of the first action, where the client may have a session."""
         self._done: DoneCallback | None = done
         self._until = relay.clock.monotonic() + body.wait_ms / 1000

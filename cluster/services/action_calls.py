@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from flo.wire.shapes import Record
 
 _PAGE_MAX: Final = 256
-"""So many actions with the longest descriptions fit in an answer."""
+"""So many actions with the longest descriptions fit in a response."""
 
 
 class _Plan:
@@ -139,8 +139,8 @@ class ActionCalls:
         report = RunReport(namespace, id_of(body.run), 0, 0, worker, int(then), output, outcome)
         return _Plan(shapes.REPORT, report, reported)
 
-    def _list(self, ask: ClientRequest, done: DoneCallback) -> None:
-        body = cast(ActionList, ask.body)
+    def _list(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        body = cast(ActionList, client_request.body)
         count, limit = self._relay.partition_count, min(body.limit, _PAGE_MAX)
         answers: list[Answer] = []
 
@@ -151,7 +151,7 @@ class ActionCalls:
 
         for partition in range(count):
             request = FunctionList(body.namespace, partition, body.prefix, body.cursor, limit)
-            self._relay.send(request, ask.context, listed)
+            self._relay.send(request, client_request.context, listed)
 
 
 class _PlanHandler:
@@ -161,14 +161,18 @@ class _PlanHandler:
         self._relay = relay
         self._plan_of = plan_of
 
-    def __call__(self, ask: ClientRequest, done: DoneCallback) -> None:
+    def __call__(self, client_request: ClientRequest, done: DoneCallback) -> None:
         try:
-            plan = self._plan_of(ask.body)
+            plan = self._plan_of(client_request.body)
         except ProtocolError as error:
             done(error.refusal)
             return
         # A repeated invocation gets another id, so it must not get the first one's result.
-        context = without_session(ask.context) if type(ask.body) is ActionInvoke else ask.context
+        context = (
+            without_session(client_request.context)
+            if type(client_request.body) is ActionInvoke
+            else client_request.context
+        )
         self._relay.send(plan.body, context, translating(plan.translate, done))
 
 

@@ -34,7 +34,7 @@ logger = logging.getLogger("flo.audit")
 
 _UNWRITTEN_MAX: Final = 10_000
 _FIRST_TRY: Final = CallContext(deadline_ms=1000)
-"""How long an answer waits for its record."""
+"""How long a response waits for its record."""
 _AGAIN_S: Final = 2.0
 _BATCH_MAX: Final = 256
 _IMPORT_S: Final = 60.0
@@ -64,7 +64,7 @@ class Audit:
             now_ms,
             caller.grant.who,
             caller.origin.host,
-            caller.door,
+            caller.protocol,
             self._node_id,
             action,
             namespace.decode(errors="backslashreplace"),

@@ -1,4 +1,4 @@
-"""Keeps a caller within its rights where the type and the namespace of a request do not tell
+"""Keeps a caller within its permissions where the type and the namespace of a request do not tell
 enough: sessions, and the status document."""
 
 from __future__ import annotations
@@ -29,23 +29,28 @@ class PermissionFilter:
         """`level` returns the lowest one among this node's replicas."""
         self._level = level
 
-    def admit(self, ask: ClientRequest, caller: Caller, done: DoneCallback) -> DoneCallback | None:
+    def admit(
+        self, client_request: ClientRequest, caller: Caller, done: DoneCallback
+    ) -> DoneCallback | None:
         """For a caller that may not write everywhere. Returns the callback for the request's
         answer; None if it is answered already."""
-        answer = self._answer_about_session(ask, caller)
+        answer = self._answer_about_session(client_request, caller)
         if answer is not None:
             done(answer)
             return None
-        if type(ask.body) is ClusterStatusRequest and caller.grant.everywhere < READ:
+        if type(client_request.body) is ClusterStatusRequest and caller.grant.everywhere < READ:
             return partial(_tell_status, done, caller.grant)
         return done
 
-    def _answer_about_session(self, ask: ClientRequest, caller: Caller) -> Answer | None:
+    def _answer_about_session(self, client_request: ClientRequest, caller: Caller) -> Answer | None:
         """Whoever knows the id of a session gets its stored results, and can raise its floor."""
-        if type(ask.body) is OpenSession and max(caller.grant.rights.values(), default=0) < WRITE:
+        if (
+            type(client_request.body) is OpenSession
+            and max(caller.grant.rights.values(), default=0) < WRITE
+        ):
             # No partition keeps it. The client's write is then refused under its own name.
             return SessionOpened(HIDDEN_ID)
-        session = None if ask.context is None else ask.context.session
+        session = None if client_request.context is None else client_request.context.session
         if session and not session & HIDDEN_ID and self._level() >= ACCESS:
             # It was counted, so it may be another's. The client opens a new one.
             return refusals.session_unknown(Ran.NO)

@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 
 
 def freeze_all(
-    dispatcher: Dispatcher, partition_count: int, ask: ClientRequest, done: DoneCallback
+    dispatcher: Dispatcher, partition_count: int, client_request: ClientRequest, done: DoneCallback
 ) -> None:
-    order = cast(ClusterFreeze, ask.body)
+    order = cast(ClusterFreeze, client_request.body)
     outcomes: dict[int, Outcome] = {}
 
     def answered(partition: int, outcome: Outcome) -> None:
@@ -28,11 +28,11 @@ def freeze_all(
         if len(outcomes) == partition_count:
             done(_state_of(order, outcomes))
 
-    if order.serial and ask.caller is not None:
-        ask.caller.audit("cluster.freeze" if order.is_on else "cluster.unfreeze")
+    if order.serial and client_request.caller is not None:
+        client_request.caller.audit("cluster.freeze" if order.is_on else "cluster.unfreeze")
     args = (order.serial, int(order.is_on))
     for number in range(partition_count):
-        dispatcher.write(number, FREEZE, args, ask.context, partial(answered, number))
+        dispatcher.write(number, FREEZE, args, client_request.context, partial(answered, number))
 
 
 def _state_of(order: ClusterFreeze, outcomes: dict[int, Outcome]) -> FreezeState:

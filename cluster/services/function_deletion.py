@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from flo.wire.messages.action import ActionDelete
 
 
-def delete_function(relay: Relay, ask: ClientRequest, done: DoneCallback) -> None:
+def delete_function(relay: Relay, client_request: ClientRequest, done: DoneCallback) -> None:
     """The definition goes last, so that a repeated request completes one that was cut off."""
-    body = cast("ActionDelete", ask.body)
+    body = cast("ActionDelete", client_request.body)
     slot = relay.slot_of(body.namespace, body.action)
     delete = FunctionDefine(body.namespace, slot, body.action, int(Define.DELETE))
     try:
@@ -37,10 +37,10 @@ def delete_function(relay: Relay, ask: ClientRequest, done: DoneCallback) -> Non
     def go_on(answer: Answer | None) -> None:
         request = withdrawal.next_request(answer)
         if request is None:
-            relay.send(delete, ask.context, translating(lambda _: Done(), done))
+            relay.send(delete, client_request.context, translating(lambda _: Done(), done))
         elif isinstance(request, Refusal):
             done(request)
         else:
-            relay.send(request, without_session(ask.context), go_on)
+            relay.send(request, without_session(client_request.context), go_on)
 
     go_on(None)

@@ -37,10 +37,10 @@ class KeyCalls:
         self._partition_count = partition_count
         self._limits = limits
 
-    def watch(self, ask: ClientRequest, done: DoneCallback) -> Call | None:
+    def watch(self, client_request: ClientRequest, done: DoneCallback) -> Call | None:
         """Answers with changes as soon as there are any. After the wait it tells the place that was
-        reached, from which the client goes on."""
-        body = cast("KvWatch", ask.body)
+        reached, from which the client continues."""
+        body = cast("KvWatch", client_request.body)
         if body.partition >= self._partition_count:
             done(refusals.no_such_partition(body.partition, self._partition_count))
             return None
@@ -56,23 +56,25 @@ class KeyCalls:
 
         tell = answering(_changes, done)
         place = body.place or KvWatchCursor(0, 0, 0, None)
-        max_bytes = min(self._limits.scan_page_bytes_max, ask.asker.answer_bytes_max)
+        max_bytes = min(
+            self._limits.scan_page_bytes_max, client_request.protocol_limits.answer_bytes_max
+        )
         asked = (body.namespace, body.prefix, body.exact, max_bytes, body.place is None)
         call = self._dispatcher.read(
-            *(body.partition, WATCH, (*asked, *place), ask.context, finished),
+            *(body.partition, WATCH, (*asked, *place), client_request.context, finished),
             wait_s=body.wait_ms / 1000,
         )
         return call if body.wait_ms else None
 
-    def delete_prefix(self, ask: ClientRequest, done: DoneCallback) -> None:
-        """Deletes a few keys; the answer says where to go on."""
-        partition, namespace, prefix, after = cast("KvDeletePrefix", ask.body)
+    def delete_prefix(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        """Deletes a few keys; the response says where to continue."""
+        partition, namespace, prefix, after = cast("KvDeletePrefix", client_request.body)
         if partition >= self._partition_count:
             done(refusals.no_such_partition(partition, self._partition_count))
             return
         args = (namespace, prefix, after, KEYS_PER_COMMAND)
         tell = answering(_deleted, done)
-        self._dispatcher.write(partition, DELETE_PREFIX, args, ask.context, tell)
+        self._dispatcher.write(partition, DELETE_PREFIX, args, client_request.context, tell)
 
 
 def _changes(result: Result) -> KvChanges:

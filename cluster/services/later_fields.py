@@ -26,9 +26,9 @@ MAY_HAVE_LATER_FIELDS: Final[tuple[type, ...]] = (
 )
 
 
-def has_later_fields(ask: ClientRequest) -> bool:
+def has_later_fields(client_request: ClientRequest) -> bool:
     """For a request of a type in `MAY_HAVE_LATER_FIELDS`."""
-    body: Any = ask.body
+    body: Any = client_request.body
     kind: type = type(body)
     if kind is RunStart:
         return has_origin(body)
@@ -39,8 +39,8 @@ def has_later_fields(ask: ClientRequest) -> bool:
     return any(type(post) is RunStart and has_origin(post) for post in body.posts)
 
 
-def without_later_fields(ask: ClientRequest) -> ClientRequest:
-    body: Any = ask.body
+def without_later_fields(client_request: ClientRequest) -> ClientRequest:
+    body: Any = client_request.body
     kind: type = type(body)
     if kind is RunStart:
         body = RunStart(*body[:8])
@@ -49,18 +49,22 @@ def without_later_fields(ask: ClientRequest) -> ClientRequest:
     else:
         posts = [RunStart(*post[:8]) if type(post) is RunStart else post for post in body.posts]
         body = body._replace(posts=tuple(posts))
-    return ClientRequest(body, ask.context, ask.asker, ask.caller)
+    return ClientRequest(
+        body, client_request.context, client_request.protocol_limits, client_request.caller
+    )
 
 
 def falling_back(
-    run: Callable[[ClientRequest, DoneCallback], object], ask: ClientRequest, done: DoneCallback
+    run: Callable[[ClientRequest, DoneCallback], object],
+    client_request: ClientRequest,
+    done: DoneCallback,
 ) -> DoneCallback:
     """A callback that repeats the request without its later fields if the leader refuses them.
     Partitions rise one by one, so a node's own replicas do not tell the level of the others."""
 
     def finished(answer: Answer) -> None:
         if isinstance(answer, Refusal) and answer.reason is Reason.UNKNOWN_OP:
-            run(without_later_fields(ask), done)
+            run(without_later_fields(client_request), done)
         else:
             done(answer)
 

@@ -40,57 +40,57 @@ class Listings:
         partition_count: int,
         cursors: ScanCursors,
         limits: Limits,
-        room: ByteBudget,
+        budget: ByteBudget,
     ) -> None:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
         self._cursors = cursors
         self._bytes_max = limits.scan_page_bytes_max
-        self._room = room
+        self._budget = budget
 
-    def queues(self, ask: ClientRequest, done: Callable[[Answer], None]) -> None:
+    def queues(self, client_request: ClientRequest, done: Callable[[Answer], None]) -> None:
         """Lists queues of all partitions."""
 
         def answer(entries: list[Numbered], cursor: bytes | None) -> None:
             done(QueueListing(tuple(map(to_queue, entries)), cursor))
 
-        self._list(ask, QUEUE_LIST, answer, done)
+        self._list(client_request, QUEUE_LIST, answer, done)
 
-    def streams(self, ask: ClientRequest, done: Callable[[Answer], None]) -> None:
+    def streams(self, client_request: ClientRequest, done: Callable[[Answer], None]) -> None:
         """Lists streams of all partitions."""
 
         def answer(entries: list[Numbered], cursor: bytes | None) -> None:
             done(StreamListing(tuple(map(to_stream, entries)), cursor))
 
-        self._list(ask, STREAM_LIST, answer, done)
+        self._list(client_request, STREAM_LIST, answer, done)
 
     def _list(
         self,
-        ask: ClientRequest,
+        client_request: ClientRequest,
         code: int,
         answer: Callable[[list[Numbered], bytes | None], None],
         done: Callable[[Answer], None],
     ) -> None:
-        body = cast("QueueList | StreamList", ask.body)
+        body = cast("QueueList | StreamList", client_request.body)
         limit = body.limit or _LIMIT_DEFAULT
 
         def gathered(entries: list[Named], last: bytes | None) -> None:
-            most = ask.asker.cursor_bytes_max
+            most = client_request.protocol_limits.cursor_bytes_max
             cursor = None if last is None else self._cursors.make(body.namespace, last, most)
             answer(cast("list[Numbered]", entries), cursor)
 
         def ask_all(after: bytes) -> None:
-            bytes_max = min(self._bytes_max, ask.asker.answer_bytes_max)
+            bytes_max = min(self._bytes_max, client_request.protocol_limits.answer_bytes_max)
             args = (body.namespace, body.prefix, after, limit)
             gather = Gather(
                 self._partition_count,
-                self._room,
+                self._budget,
                 lambda results: gathered(*merge(list(results.values()), limit, bytes_max)),
                 done,
             )
             for partition in range(self._partition_count):
                 slot = gather.slot(partition)
-                self._dispatcher.read(partition, code, args, ask.context, slot)
+                self._dispatcher.read(partition, code, args, client_request.context, slot)
             gather.start()
 
         self._cursors.resolve(body.namespace, body.cursor, ask_all, done)

@@ -1,6 +1,6 @@
-"""Serves a request with several others, each of which depends on the answers before it.
+"""Serves a request with several others, each of which depends on the responses before it.
 
-A *script* is a generator. It yields requests, is sent their answers, and returns the client's.
+A *script* is a generator. It yields requests, is sent their responses, and returns the client's.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def refusing(refusal: Refusal) -> ProtocolError:
 
 
 def ask(body: Body) -> Script[Any]:
-    """The result of a request. Its refusal is the client's answer."""
+    """The result of a request. Its refusal is the client's response."""
     answer = yield body
     if isinstance(answer, Refusal):
         raise refusing(answer)

@@ -33,27 +33,31 @@ if TYPE_CHECKING:
 
 
 class NamespaceCalls:
-    def __init__(self, dispatcher: Dispatcher, partition_count: int, room: ByteBudget) -> None:
-        self._room = room
+    def __init__(self, dispatcher: Dispatcher, partition_count: int, budget: ByteBudget) -> None:
+        self._budget = budget
         self._dispatcher = dispatcher
         self._partition_count = partition_count
 
-    def list(self, ask: ClientRequest, done: DoneCallback) -> None:
+    def list(self, client_request: ClientRequest, done: DoneCallback) -> None:
         """Lists the namespaces that have anything in one partition, and that the caller may
         read."""
-        partition, limit, after = cast("NamespaceList", ask.body)
+        partition, limit, after = cast("NamespaceList", client_request.body)
         if not self._is_there(partition, done):
             return
-        if ask.caller is not None and not ask.caller.grant.allows(READ, None):
-            names = sorted([name for name in ask.caller.grant.rights if name > after])
-            self._look_up(ask, tuple(names), done)
+        if client_request.caller is not None and not client_request.caller.grant.allows(READ, None):
+            names = sorted([name for name in client_request.caller.grant.rights if name > after])
+            self._look_up(client_request, tuple(names), done)
         else:
             finished = answering(_page, done)
-            self._dispatcher.read(partition, NAMESPACE_LIST, (after, limit), ask.context, finished)
+            self._dispatcher.read(
+                partition, NAMESPACE_LIST, (after, limit), client_request.context, finished
+            )
 
-    def _look_up(self, ask: ClientRequest, names: tuple[bytes, ...], done: DoneCallback) -> None:
+    def _look_up(
+        self, client_request: ClientRequest, names: tuple[bytes, ...], done: DoneCallback
+    ) -> None:
         """Reads the first entry from each name on, so the others' number has no influence."""
-        partition, limit, _ = cast("NamespaceList", ask.body)
+        partition, limit, _ = cast("NamespaceList", client_request.body)
 
         def gathered(results: dict[int, tuple[object, ...]]) -> None:
             pages = [_page(result) for result in results.values()]
@@ -62,39 +66,45 @@ class NamespaceCalls:
 
         # Even an empty page tells the default.
         starts = [_before(name) for name in names] or [b""]
-        gather = Gather(len(starts), self._room, gathered, done)
+        gather = Gather(len(starts), self._budget, gathered, done)
         for at, start in enumerate(starts):
             self._dispatcher.read(
-                partition, NAMESPACE_LIST, (start, 1), ask.context, gather.slot(at)
+                partition, NAMESPACE_LIST, (start, 1), client_request.context, gather.slot(at)
             )
 
-    def set(self, ask: ClientRequest, done: DoneCallback) -> None:
+    def set(self, client_request: ClientRequest, done: DoneCallback) -> None:
         """Changes the settings of a namespace in one partition."""
-        partition, namespace, history_bytes = cast("NamespaceSet", ask.body)
+        partition, namespace, history_bytes = cast("NamespaceSet", client_request.body)
         if self._is_there(partition, done):
             args = (namespace, history_bytes)
             finished = answering(lambda _: wire.Done(), done)
-            self._dispatcher.write(partition, NAMESPACE_SET, args, ask.context, finished)
+            self._dispatcher.write(partition, NAMESPACE_SET, args, client_request.context, finished)
 
-    def limit(self, ask: ClientRequest, done: DoneCallback) -> None:
-        namespace, partition, max_bytes = cast(NamespaceLimit, ask.body)
+    def limit(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        namespace, partition, max_bytes = cast(NamespaceLimit, client_request.body)
         if self._is_there(partition, done):
             args, finished = (namespace, max_bytes), answering(to_limits, done)
-            self._dispatcher.write(partition, NAMESPACE_LIMIT, args, ask.context, finished)
+            self._dispatcher.write(
+                partition, NAMESPACE_LIMIT, args, client_request.context, finished
+            )
 
-    def usage(self, ask: ClientRequest, done: DoneCallback) -> None:
+    def usage(self, client_request: ClientRequest, done: DoneCallback) -> None:
         """What the namespaces that the caller may read use in one partition."""
-        partition, name, least_index = cast(NamespaceUsageRead, ask.body)
+        partition, name, least_index = cast(NamespaceUsageRead, client_request.body)
 
         def answer(result: tuple[Any, ...]) -> PartitionUsage:
             rows = [NamespaceUsed(*each) for each in result[4] if name or each[0] != ENGINE]
-            if ask.caller is not None:
-                rows = [each for each in rows if ask.caller.grant.allows(READ, each.name)]
+            if client_request.caller is not None:
+                rows = [
+                    each for each in rows if client_request.caller.grant.allows(READ, each.name)
+                ]
             return PartitionUsage(result[1], result[2], result[3], tuple(rows))
 
         if self._is_there(partition, done):
             args, finished = (name, least_index), answering(answer, done)
-            self._dispatcher.read(partition, NAMESPACE_USAGE, args, ask.context, finished)
+            self._dispatcher.read(
+                partition, NAMESPACE_USAGE, args, client_request.context, finished
+            )
 
     def _is_there(self, partition: int, done: DoneCallback) -> bool:
         if partition < self._partition_count:

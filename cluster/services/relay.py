@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
     from flo.wire.messages.core import Body, Result
 
-_ASKER = ProtocolLimits(door=OWN)
+_PROTOCOL_LIMITS = ProtocolLimits(protocol=OWN)
 
 
 class BlockingRequest(Protocol):
@@ -28,7 +28,7 @@ class BlockingRequest(Protocol):
         ...
 
     def cancel(self) -> None:
-        """Ends it without an answer."""
+        """Ends it without a response."""
         ...
 
 
@@ -47,7 +47,7 @@ class Relay:
         self, body: Body, context: CallContext | None, done: DoneCallback
     ) -> BlockingRequest | None:
         """Runs a request whose fields are within their limits."""
-        return self._run(ClientRequest(body, context, _ASKER), done)
+        return self._run(ClientRequest(body, context, _PROTOCOL_LIMITS), done)
 
     def slot_of(self, namespace: bytes, name: bytes) -> int:
         return slot_of(namespace, name, self.partition_count)

@@ -6,7 +6,7 @@ from time import monotonic
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from cluster.gate import refusals
-from cluster.gate.counts import DOORS, NOT_TIMED, OWN, RESP
+from cluster.gate.counts import NOT_TIMED, OWN, PROTOCOLS, RESP
 from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.levels import ORIGINS
 from cluster.primitives.kv.queries import MGET
@@ -123,14 +123,16 @@ class Router:
         self._partition_count = partition_count
         self._cursors = cursors
         self._describe = describe
-        self._confinement = PermissionFilter(describe.level)
+        self._permission_filter = PermissionFilter(describe.level)
         self._rng = rng
         self._limits = limits
         self._answer_bytes_max: int = limits.answer_bytes_max
         self._redis_value_bytes_max: int = limits.redis_value_bytes_max
         self.admission = admission
-        self._routes: dict[str, dict[type, Route]] = {door: {} for door in (*DOORS, OWN)}
-        self._homes = PartitionLookupCache(partition_count)
+        self._routes: dict[str, dict[type, Route]] = {
+            protocol: {} for protocol in (*PROTOCOLS, OWN)
+        }
+        self._partition_cache = PartitionLookupCache(partition_count)
         self._transactions = TransactionCalls(dispatcher, partition_count)
         self._keys = keys
         relay = Relay(self.run, partition_count, dispatcher.clock)
@@ -194,44 +196,44 @@ class Router:
         """Adds the handler of a type of request."""
         self._others[request] = handler
 
-    def run(self, ask: "ClientRequest", done: "DoneCallback") -> BlockingRequest | None:
-        """Runs the request and calls `done` with its answer.
+    def run(self, client_request: "ClientRequest", done: "DoneCallback") -> BlockingRequest | None:
+        """Runs the request and calls `done` with its response.
 
         Returns a call that may block for long, so that it can be cancelled when its client
         disconnects. Any call of a Redis client may wait for long work.
         """
-        request, door = type(ask.body), OWN if done is ignore else ask.asker.door
+        body: Any = client_request.body  # Mostly a `NamespacedRequest`; a cast would be a call.
+        limits, context = client_request.protocol_limits, client_request.context
+        request, protocol = type(body), OWN if done is ignore else limits.protocol
         try:
-            route = self._routes[door][request]
+            route = self._routes[protocol][request]
         except KeyError:
-            route = self._new_route(door, request)
+            route = self._new_route(protocol, request)
         operation, tally = route.operation, route.tally
-        if route.may_have_later_fields and has_later_fields(ask):
+        if route.may_have_later_fields and has_later_fields(client_request):
             if self._describe.level() < ORIGINS:
-                return self.run(without_later_fields(ask), done)
+                return self.run(without_later_fields(client_request), done)
             operation = WITH_LATER_FIELDS.get(request, operation)
-            done = falling_back(self.run, ask, done)
+            done = falling_back(self.run, client_request, done)
         if route.is_audited and self._keys is not None:
-            done = self._keys.audit.watching(ask, done)
-        if ask.caller is not None and ask.caller.grant.everywhere < WRITE:
-            confined = self._confinement.admit(ask, ask.caller, done)
+            done = self._keys.audit.watching(client_request, done)
+        if client_request.caller is not None and client_request.caller.grant.everywhere < WRITE:
+            confined = self._permission_filter.admit(client_request, client_request.caller, done)
             if confined is None:
                 return None
             done = confined
         if operation is None:
-            began = NOT_TIMED if getattr(ask.body, "wait_ms", 0) else monotonic()
-            return self._others.get(request, _not_served)(ask, ResponseCounter(done, tally, began))
-        body: Any = ask.body  # `NamespacedRequest`; a cast would be a call.
+            began = NOT_TIMED if getattr(body, "wait_ms", 0) else monotonic()
+            counted = ResponseCounter(done, tally, began)
+            return self._others.get(request, _not_served)(client_request, counted)
         early, txn_of, wait_of = operation.early, operation.txn, operation.wait_ms
-        refusal = early(body) if early is not None else None
-        if refusal is not None:
+        if early is not None and (refusal := early(body)) is not None:
             tally.count(refusal, monotonic())
             done(refusal)
             return None
-        txn = txn_of(body) if txn_of is not None else None
-        if txn is not None:
+        if txn_of is not None and (txn := txn_of(body)) is not None:
             counted = ResponseCounter(done, tally, monotonic())
-            self._transactions.operate(ask, operation, txn, counted)
+            self._transactions.operate(client_request, operation, txn, counted)
             return None
         wait_ms: int = wait_of(body) if wait_of is not None else 0
         if wait_ms and operation.waiting is not None:
@@ -239,40 +241,40 @@ class Router:
         arguments, name_of = operation.arguments, operation.name
         args = arguments(body)
         if operation.bounded:
-            args = (*args, min(self._answer_bytes_max, ask.asker.answer_bytes_max))
+            args = (*args, min(self._answer_bytes_max, limits.answer_bytes_max))
         elif operation.grows:
-            args = (*args, self._size_limits(operation.code, ask.asker))
+            args = (*args, self._size_limits(operation.code, limits))
         assert not wait_ms or topics_of(operation.code, args), "this operation cannot block"
         if operation.slot is None:
-            partition = self._homes.partition_of(body.namespace, name_of(body))
+            partition = self._partition_cache.partition_of(body.namespace, name_of(body))
         else:
             partition = partition_of_slot(operation.slot(body), self._partition_count)
         dispatcher, code, wait_s = self._dispatcher, operation.code, wait_ms / 1000
         finished = ResponseBuilder(operation, done, tally, NOT_TIMED if wait_ms else monotonic())
         if operation.effect == "write":
-            call = dispatcher.write(partition, code, args, ask.context, finished, wait_s=wait_s)
+            call = dispatcher.write(partition, code, args, context, finished, wait_s=wait_s)
         else:
-            call = dispatcher.read(partition, code, args, ask.context, finished, wait_s=wait_s)
-        return call if wait_ms or door == RESP else None
+            call = dispatcher.read(partition, code, args, context, finished, wait_s=wait_s)
+        return call if wait_ms or protocol == RESP else None
 
-    def _size_limits(self, code: int, asker: "ProtocolLimits") -> int:
+    def _size_limits(self, code: int, protocol_limits: "ProtocolLimits") -> int:
         mib = self.admission.large_redis.write_mib_max() if code in (REDIS_WRITE, REDIS_TAKE) else 0
-        return mib << MEMORY_SHIFT | self._value_bytes_max(asker)
+        return mib << MEMORY_SHIFT | self._value_bytes_max(protocol_limits)
 
-    def _value_bytes_max(self, asker: "ProtocolLimits") -> int:
-        if asker.door == RESP and self.admission.large_redis.is_allowed():
+    def _value_bytes_max(self, protocol_limits: "ProtocolLimits") -> int:
+        if protocol_limits.protocol == RESP and self.admission.large_redis.is_allowed():
             return self._redis_value_bytes_max
-        return min(int(self._limits.value_bytes_max), asker.value_bytes_max)
+        return min(int(self._limits.value_bytes_max), protocol_limits.value_bytes_max)
 
-    def _new_route(self, door: str, request: type) -> Route:
-        route = Route(request, self.admission.counts.of_request(door, request))
-        self._routes.setdefault(door, {})[request] = route
+    def _new_route(self, protocol: str, request: type) -> Route:
+        route = Route(request, self.admission.counts.of_request(protocol, request))
+        self._routes.setdefault(protocol, {})[request] = route
         return route
 
     # --- several partitions in parallel: linearizable per key, but not across keys ---
 
-    def _mget(self, ask: "ClientRequest", done: "DoneCallback") -> None:
-        body = cast(wire.KvMget, ask.body)
+    def _mget(self, client_request: "ClientRequest", done: "DoneCallback") -> None:
+        body = cast(wire.KvMget, client_request.body)
         places: dict[int, list[int]] = {}
         for place, key in enumerate(body.keys):
             if not key.startswith(RESERVED_PREFIXES):
@@ -280,9 +282,9 @@ class Router:
                 places.setdefault(partition, []).append(place)
         entries = [wire.ValueEntry(key, False, 0, b"") for key in body.keys]
         limits = self._limits
-        splits = ask.asker.splits_answers
+        splits = client_request.protocol_limits.splits_answers
         most = limits.scan_page_bytes_max if splits else limits.answer_bytes_max
-        max_bytes = min(most, ask.asker.answer_bytes_max)
+        max_bytes = min(most, client_request.protocol_limits.answer_bytes_max)
 
         def gathered(results: "dict[int, tuple[object, ...]]") -> None:
             unanswered: list[int] = []
@@ -304,32 +306,34 @@ class Router:
         gather = Gather(len(places), self.admission.gathered, gathered, done)
         for partition, wanted in places.items():
             args = (body.namespace, [body.keys[place] for place in wanted], max_bytes)
-            self._dispatcher.read(partition, MGET, args, ask.context, gather.slot(partition))
+            self._dispatcher.read(
+                partition, MGET, args, client_request.context, gather.slot(partition)
+            )
         gather.start()
 
     # --- on this node ---
 
-    def _ping(self, _ask: "ClientRequest", done: "DoneCallback") -> None:
+    def _ping(self, _client_request: "ClientRequest", done: "DoneCallback") -> None:
         done(wire.Pong())
 
-    def _partition_table(self, _ask: "ClientRequest", done: "DoneCallback") -> None:
+    def _partition_table(self, _client_request: "ClientRequest", done: "DoneCallback") -> None:
         done(self._describe.partition_table())
 
-    def _node_list(self, _ask: "ClientRequest", done: "DoneCallback") -> None:
+    def _node_list(self, _client_request: "ClientRequest", done: "DoneCallback") -> None:
         done(self._describe.node_list())
 
-    def _identity(self, _ask: "ClientRequest", done: "DoneCallback") -> None:
+    def _identity(self, _client_request: "ClientRequest", done: "DoneCallback") -> None:
         done(ClusterIdentity(self._describe.identity()))
 
-    def _cluster_status(self, ask: "ClientRequest", done: "DoneCallback") -> None:
-        body = cast(wire.ClusterStatusRequest, ask.body)
+    def _cluster_status(self, client_request: "ClientRequest", done: "DoneCallback") -> None:
+        body = cast(wire.ClusterStatusRequest, client_request.body)
         if body.partition is not None and body.partition >= self._partition_count:
             done(self._no_such_partition(body.partition))
             return
         done(wire.ClusterStatus(self._describe.status(body.partition, digest=body.digest)))
 
-    def _open_session(self, ask: "ClientRequest", done: "DoneCallback") -> None:
-        partition = cast(wire.OpenSession, ask.body).partition
+    def _open_session(self, client_request: "ClientRequest", done: "DoneCallback") -> None:
+        partition = cast(wire.OpenSession, client_request.body).partition
         if partition >= self._partition_count:
             done(self._no_such_partition(partition))
             return
@@ -338,10 +342,12 @@ class Router:
             return wire.SessionOpened(cast(int, result[1]))
 
         token = new_token(self._rng)
-        self._dispatcher.open_session(partition, token, ask.context, answering(opened, done))
+        self._dispatcher.open_session(
+            partition, token, client_request.context, answering(opened, done)
+        )
 
-    def _export(self, ask: "ClientRequest", done: "DoneCallback") -> None:
-        partition, max_bytes, namespace, prefix, after = cast(ExportRead, ask.body)
+    def _export(self, client_request: "ClientRequest", done: "DoneCallback") -> None:
+        partition, max_bytes, namespace, prefix, after = cast(ExportRead, client_request.body)
         if partition >= self._partition_count:
             done(self._no_such_partition(partition))
             return
@@ -359,10 +365,12 @@ class Router:
         args: Arguments = (namespace or b"", prefix, pack_place(after), max_bytes)
         if code == EXPORT_RUNS:
             args = (*args, partition, self._partition_count)
-        self._dispatcher.read(partition, code, args, ask.context, answering(exported, done))
+        self._dispatcher.read(
+            partition, code, args, client_request.context, answering(exported, done)
+        )
 
-    def _import(self, ask: "ClientRequest", done: "DoneCallback") -> None:
-        body = cast(ImportRows, ask.body)
+    def _import(self, client_request: "ClientRequest", done: "DoneCallback") -> None:
+        body = cast(ImportRows, client_request.body)
         if body.partition >= self._partition_count:
             done(self._no_such_partition(body.partition))
             return
@@ -379,23 +387,27 @@ class Router:
         args = (body.source, body.flags, body.rows)
         done_import = answering(imported, done)
         code = code_of_import(body)
-        self._dispatcher.write(body.partition, code, args, ask.context, done_import)
+        self._dispatcher.write(body.partition, code, args, client_request.context, done_import)
 
     def _no_such_partition(self, partition: int) -> Refusal:
         return refusals.no_such_partition(partition, self._partition_count)
 
 
-def _authenticate(ask: "ClientRequest", done: "DoneCallback") -> None:
-    refusal = None if ask.caller is None else ask.caller.present(cast(Auth, ask.body).key)
+def _authenticate(client_request: "ClientRequest", done: "DoneCallback") -> None:
+    refusal = (
+        None
+        if client_request.caller is None
+        else client_request.caller.present(cast(Auth, client_request.body).key)
+    )
     done(refusal or wire.Done())
 
 
-def _not_served(ask: "ClientRequest", done: "DoneCallback") -> None:
-    done(refusals.not_served(OP_OF_REQUEST[type(ask.body)].name))
+def _not_served(client_request: "ClientRequest", done: "DoneCallback") -> None:
+    done(refusals.not_served(OP_OF_REQUEST[type(client_request.body)].name))
 
 
 def _end_of_values(entries: list[wire.ValueEntry], end: int, max_bytes: int) -> int:
-    """How many of the first `end` entries fit in one answer, at least one."""
+    """How many of the first `end` entries fit in one response, at least one."""
     size = 0
     for place, entry in enumerate(entries[:end]):
         size += len(entry.value)

@@ -1,4 +1,4 @@
-"""What the router knows about a type of request, and how it counts the answers."""
+"""What the router knows about a type of request, and how it counts the responses."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _NAME_BYTES_MAX: Final = 128
 
 
 class Route:
-    """One type of request through one door."""
+    """One type of request through one protocol."""
 
     __slots__ = ("is_audited", "may_have_later_fields", "operation", "tally")
 
@@ -57,7 +57,7 @@ class PartitionLookupCache:
 
 
 class ResponseBuilder:
-    """Makes the client's answer of the outcome of a call, and counts it."""
+    """Makes the client's response of the outcome of a call, and counts it."""
 
     __slots__ = ("began", "done", "operation", "tally")
 
@@ -83,7 +83,7 @@ class ResponseBuilder:
 
 
 class ResponseCounter:
-    """Counts the answer to a request that is not one call."""
+    """Counts the response to a request that is not one call."""
 
     __slots__ = ("began", "done", "tally")
 

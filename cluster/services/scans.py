@@ -57,26 +57,29 @@ class Scans:
         partition_count: int,
         cursors: ScanCursors,
         limits: Limits,
-        room: ByteBudget,
+        budget: ByteBudget,
     ) -> None:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
         self._cursors = cursors
         self._bytes_max = limits.scan_page_bytes_max
-        self._room = room
+        self._budget = budget
 
-    def scan(self, ask: ClientRequest, done: DoneCallback) -> None:
+    def scan(self, client_request: ClientRequest, done: DoneCallback) -> None:
         """Answers with one page. While partitions return only expired keys, it asks them again, so
         only the last page may be empty."""
-        body = cast(wire.KvScan, ask.body)
+        body = cast(wire.KvScan, client_request.body)
         self._cursors.resolve(
-            body.namespace, body.cursor, lambda after: self._scan_after(ask, after, done), done
+            body.namespace,
+            body.cursor,
+            lambda after: self._scan_after(client_request, after, done),
+            done,
         )
 
-    def _scan_after(self, ask: ClientRequest, after: bytes, done: DoneCallback) -> None:
-        body = cast(wire.KvScan, ask.body)
+    def _scan_after(self, client_request: ClientRequest, after: bytes, done: DoneCallback) -> None:
+        body = cast(wire.KvScan, client_request.body)
         limit = body.limit or _LIMIT_DEFAULT
-        bytes_max = min(self._bytes_max, ask.asker.answer_bytes_max)
+        bytes_max = min(self._bytes_max, client_request.protocol_limits.answer_bytes_max)
         asking = False
         empty_up_to: bytes | None = after
 
@@ -84,7 +87,7 @@ class Scans:
             nonlocal empty_up_to
             entries, end = merge(list(results.values()), limit, bytes_max)
             if entries or end is None:
-                most = ask.asker.cursor_bytes_max
+                most = client_request.protocol_limits.cursor_bytes_max
                 cursor = None if end is None else self._cursors.make(body.namespace, end, most)
                 done(wire.Page(entries, cursor))
                 return
@@ -98,19 +101,21 @@ class Scans:
             asking = True
             while empty_up_to is not None:
                 start, empty_up_to = empty_up_to, None
-                gather = Gather(self._partition_count, self._room, gathered, done)
-                self._ask_all(ask, start, limit, gather)
+                gather = Gather(self._partition_count, self._budget, gathered, done)
+                self._ask_all(client_request, start, limit, gather)
             asking = False
 
         ask_on()
 
-    def _ask_all(self, ask: ClientRequest, after: bytes, limit: int, gather: Gather) -> None:
-        body = cast(wire.KvScan, ask.body)
+    def _ask_all(
+        self, client_request: ClientRequest, after: bytes, limit: int, gather: Gather
+    ) -> None:
+        body = cast(wire.KvScan, client_request.body)
         args = (body.namespace, body.prefix, after, limit, self._bytes_max, body.keys_only)
         large = _LargeValues(gather)
         for partition in range(self._partition_count):
             slot = partial(large.take, partition)
-            self._dispatcher.read(partition, SCAN, args, ask.context, slot)
+            self._dispatcher.read(partition, SCAN, args, client_request.context, slot)
         gather.start()
 
 

@@ -49,8 +49,8 @@ class TransactionCalls:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
 
-    def begin(self, ask: ClientRequest, done: DoneCallback) -> None:
-        body = cast("TxnBegin", ask.body)
+    def begin(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        body = cast("TxnBegin", client_request.body)
         routed = body.namespace + b"\x00" + body.routing_key
         pinned = int.from_bytes(blake2b(routed, digest_size=8).digest(), "little")
         partition = partition_of(body.namespace, body.routing_key, self._partition_count)
@@ -59,26 +59,26 @@ class TransactionCalls:
             return TxnBegun(cast("int", result[1]), cast("int", result[2]))
 
         args = (body.namespace, pinned)
-        self._call(ask, partition, TXN_BEGIN, args, answering(begun, done))
+        self._call(client_request, partition, TXN_BEGIN, args, answering(begun, done))
 
-    def commit(self, ask: ClientRequest, done: DoneCallback) -> None:
-        body = ask.body
+    def commit(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        body = client_request.body
         posts = body.posts if isinstance(body, TxnCommitPosts) else ()
         refusal = refuse_posts(posts)
         if refusal is None:
             more: tuple[object, ...] = (to_posts(posts),) if posts else ()
-            self._end(ask, TXN_COMMIT_ASKED, answering(to_committed, done), more)
+            self._end(client_request, TXN_COMMIT_ASKED, answering(to_committed, done), more)
         else:
             done(refusal)
 
-    def rollback(self, ask: ClientRequest, done: DoneCallback) -> None:
-        self._end(ask, TXN_ROLLBACK, answering(lambda _: wire.Done(), done))
+    def rollback(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        self._end(client_request, TXN_ROLLBACK, answering(lambda _: wire.Done(), done))
 
     def operate(
-        self, ask: ClientRequest, operation: Operation, txn: int, done: DoneCallback
+        self, client_request: ClientRequest, operation: Operation, txn: int, done: DoneCallback
     ) -> None:
         """Runs an operation inside a transaction."""
-        body = cast("NamespacedRequest", ask.body)
+        body = cast("NamespacedRequest", client_request.body)
         name = operation.name(body)
         partition = partition_of(body.namespace, name, self._partition_count)
         if partition != partition_of_id(txn):
@@ -86,7 +86,7 @@ class TransactionCalls:
             return
         answer = operation.in_transaction
         if answer is None:
-            done(refusals.not_in_transactions(OP_OF_REQUEST[type(ask.body)].name))
+            done(refusals.not_in_transactions(OP_OF_REQUEST[type(client_request.body)].name))
             return
         in_transaction = operation._replace(answer=answer)
 
@@ -95,34 +95,34 @@ class TransactionCalls:
 
         if operation.is_write:
             command = (operation.code, *operation.arguments(body))
-            self._call(ask, partition, TXN_DO, (body.namespace, txn, command), finished)
+            self._call(client_request, partition, TXN_DO, (body.namespace, txn, command), finished)
         else:
             args = (body.namespace, txn, operation.code, name)
-            self._call(ask, partition, TXN_READ, args, finished)
+            self._call(client_request, partition, TXN_READ, args, finished)
 
     def _end(
         self,
-        ask: ClientRequest,
+        client_request: ClientRequest,
         code: int,
         finished: Callable[[Outcome], None],
         more: tuple[object, ...] = (),
     ) -> None:
-        body = cast("_EndRequest", ask.body)
+        body = cast("_EndRequest", client_request.body)
         partition = partition_of_id(body.txn)
         if partition >= self._partition_count:
             finished(refusals.no_such_transaction(body.txn))
         else:
-            self._call(ask, partition, code, (body.namespace, body.txn, *more), finished)
+            self._call(client_request, partition, code, (body.namespace, body.txn, *more), finished)
 
     def _call(
         self,
-        ask: ClientRequest,
+        client_request: ClientRequest,
         partition: int,
         code: int,
         args: tuple[object, ...],
         finished: Callable[[Outcome], None],
     ) -> None:
-        self._dispatcher.write(partition, code, args, ask.context, finished)
+        self._dispatcher.write(partition, code, args, client_request.context, finished)
 
     def _astray(self, txn: int, name: bytes, partition: int) -> Refusal:
         pinned = partition_of_id(txn)

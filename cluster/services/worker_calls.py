@@ -75,8 +75,8 @@ class WorkerCalls:
         """Completed and failed tasks that are not stored yet."""
         self._forget_at = 0.0
 
-    def register(self, ask: ClientRequest, done: DoneCallback) -> None:
-        body = cast(WorkerRegister, ask.body)
+    def register(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        body = cast(WorkerRegister, client_request.body)
         now_ms = self._relay.clock.wall_ms()
         entry = WorkerEntry(
             cut_text(body.worker),
@@ -94,15 +94,17 @@ class WorkerCalls:
         )
         name = (body.namespace, body.worker)
         put = self._put(name, WorkerRecord(entry, offered_labels(body.metadata)), None)
-        self._commit(name, (put,), ask.context, partial(_accept, done))
+        self._commit(name, (put,), client_request.context, partial(_accept, done))
 
-    def deregister(self, ask: ClientRequest, done: DoneCallback) -> None:
-        body = cast(WorkerDeregister, ask.body)
+    def deregister(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        body = cast(WorkerDeregister, client_request.body)
         delete = KvDelete(system_namespace(body.namespace), _PREFIX + body.worker)
-        self._commit((body.namespace, body.worker), (delete,), ask.context, partial(_accept, done))
+        self._commit(
+            (body.namespace, body.worker), (delete,), client_request.context, partial(_accept, done)
+        )
 
-    def heartbeat(self, ask: ClientRequest, done: DoneCallback) -> None:
-        body = cast(WorkerHeartbeat, ask.body)
+    def heartbeat(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        body = cast(WorkerHeartbeat, client_request.body)
         name = (body.namespace, body.worker)
 
         def beat(entry: WorkerEntry) -> WorkerEntry:
@@ -114,26 +116,30 @@ class WorkerCalls:
         def changed(answer: Answer) -> None:
             if isinstance(answer, Refusal) and answer.reason is Reason.NOT_FOUND:
                 # An empty commit tells whether a registration would have been stored.
-                self._commit(name, (), ask.context, probed)
+                self._commit(name, (), client_request.context, probed)
             else:
                 done(answer)
 
-        self._change(name, beat, ask.context, changed)
+        self._change(name, beat, client_request.context, changed)
 
-    def drain(self, ask: ClientRequest, done: DoneCallback) -> None:
-        body = cast(WorkerDrain, ask.body)
-        self._change((body.namespace, body.worker), _drained, ask.context, partial(_accept, done))
+    def drain(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        body = cast(WorkerDrain, client_request.body)
+        self._change(
+            (body.namespace, body.worker), _drained, client_request.context, partial(_accept, done)
+        )
 
-    def page(self, ask: ClientRequest, done: DoneCallback) -> None:
-        body = cast(WorkerList, ask.body)
+    def page(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        body = cast(WorkerList, client_request.body)
         namespace = system_namespace(body.namespace)
         partition = partition_of(namespace, _PREFIX, self._relay.partition_count)
         args = (namespace, _PREFIX, _PREFIX + body.cursor, body.limit, _PAGE_BYTES, False)
-        self._dispatcher.read(partition, SCAN, args, ask.context, answering(self._page, done))
+        self._dispatcher.read(
+            partition, SCAN, args, client_request.context, answering(self._page, done)
+        )
 
     def look_up(self, name: Name, found: Callable[[WorkerRecord | None], None]) -> None:
         """Finds a worker as it was at most a second ago. While its partition does not answer, any
-        replica does, so that work in other partitions goes on."""
+        replica does, so that work in other partitions continues."""
         if name in self._memory:
             found(self._memory[name])
             return
@@ -252,7 +258,7 @@ def _counted(completed: int, failed: int, entry: WorkerEntry) -> WorkerEntry:
 
 
 def _is_not_stored(answer: Answer) -> bool:
-    """Workers of streams must go on below level 7, and with ids that are too long to store."""
+    """Workers of streams must continue below level 7, and with ids that are too long to store."""
     return isinstance(answer, Refusal) and answer.reason is Reason.UNKNOWN_OP
 
 

@@ -79,7 +79,7 @@ class WorkflowCalls:
             wire.WorkflowCancel: _cancel,
             wire.WorkflowStatus: _status,
             wire.WorkflowHistory: lambda _, body: history(relay, body),
-            wire.WorkflowListRuns: lambda performance, body: RunListing(performance, body).run(),
+            wire.WorkflowListRuns: lambda execution, body: RunListing(execution, body).run(),
             wire.WorkflowListDefinitions: lambda _, body: list_definitions(relay, body),
         }
 
@@ -90,15 +90,15 @@ class WorkflowCalls:
         return dict.fromkeys(self._scripts, self._serve)
 
     def _serve(self, asked: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
-        performance = MultiStepExecution(self._relay, asked, self._timeout_s, done)
+        execution = MultiStepExecution(self._relay, asked, self._timeout_s, done)
         kind = type(asked.body)
-        performance.begin(self._scripts[kind](performance, asked.body))
-        return performance if kind in _DEPLOYMENTS and not performance.has_ended else None
+        execution.begin(self._scripts[kind](execution, asked.body))
+        return execution if kind in _DEPLOYMENTS and not execution.has_ended else None
 
-    def _create(self, performance: MultiStepExecution, body: wire.WorkflowCreate) -> Script[Answer]:
+    def _create(self, execution: MultiStepExecution, body: wire.WorkflowCreate) -> Script[Answer]:
         deployment = Deployment(int(Verb.CREATE), body.workflow, body.source)
-        yield from self._permit(performance.asked.caller, body)
-        yield from self._deploy(performance, body.namespace, deployment)
+        yield from self._permit(execution.asked.caller, body)
+        yield from self._deploy(execution, body.namespace, deployment)
         return wire.WorkflowText(body.workflow)
 
     def _permit(self, caller: Caller | None, body: wire.WorkflowCreate) -> Script[None]:
@@ -115,17 +115,17 @@ class WorkflowCalls:
         return self._relay.slot_of(namespace, DEPLOY)
 
     def _switch(
-        self, performance: MultiStepExecution, body: wire.WorkflowDisable | wire.WorkflowEnable
+        self, execution: MultiStepExecution, body: wire.WorkflowDisable | wire.WorkflowEnable
     ) -> Script[Answer]:
         namespace, workflow = body.namespace, body.workflow
         slot = self._relay.slot_of(namespace, function_name(workflow))
         yield from find_workflow(namespace, slot, workflow)
         verb = Verb.DISABLE if type(body) is wire.WorkflowDisable else Verb.ENABLE
-        yield from self._deploy(performance, namespace, Deployment(int(verb), workflow))
+        yield from self._deploy(execution, namespace, Deployment(int(verb), workflow))
         return Done()
 
     def _deploy(
-        self, performance: MultiStepExecution, namespace: bytes, deployment: Deployment
+        self, execution: MultiStepExecution, namespace: bytes, deployment: Deployment
     ) -> Script[None]:
         slot, mode = self._slot_of(namespace), int(Define.IF_ABSENT)
         run = new_id(slot, self._relay.clock.wall_ms(), self._rng.getrandbits(64))
@@ -137,7 +137,7 @@ class WorkflowCalls:
             rule = FunctionRule(namespace, slot, DEPLOY, mode, DEPLOY_SETTINGS, b"", DEPLOY_RULES)
             yield from ask(rule)
             yield from ask(request)
-        wait_ms = 0 if performance.is_stopped else min(performance.left_ms, WAIT_MS_MAX)
+        wait_ms = 0 if execution.is_stopped else min(execution.left_ms, WAIT_MS_MAX)
         end: RunEnd | Refusal = yield RunAwait(namespace, run, wait_ms)
         if isinstance(end, Refusal) or end.state is None:
             cause = end.message if isinstance(end, Refusal) else "the engine is starting or busy"
@@ -161,10 +161,10 @@ def _check_end(workflow: bytes, end: RunEnd) -> None:
 
 
 def _get_definition(
-    performance: MultiStepExecution, body: wire.WorkflowGetDefinition
+    execution: MultiStepExecution, body: wire.WorkflowGetDefinition
 ) -> Script[Answer]:
     namespace, workflow = body.namespace, body.workflow
-    slot = performance.relay.slot_of(namespace, function_name(workflow))
+    slot = execution.relay.slot_of(namespace, function_name(workflow))
     function = yield from find_workflow(namespace, slot, workflow)
     version = yield from find_version(namespace, slot, function, body.version)
     row = yield from read_key(namespace, slot, source_key(workflow, version.serial))
@@ -173,8 +173,8 @@ def _get_definition(
     return wire.WorkflowText(row.value)
 
 
-def _status(performance: MultiStepExecution, body: wire.WorkflowStatus) -> Script[Answer]:
-    details = yield from find_run(performance.relay, body.namespace, body.run, whole=True)
+def _status(execution: MultiStepExecution, body: wire.WorkflowStatus) -> Script[Answer]:
+    details = yield from find_run(execution.relay, body.namespace, body.run, whole=True)
     run, summary = run_of(details), details.summary
     assert summary is not None
     if not run.version:
@@ -182,16 +182,16 @@ def _status(performance: MultiStepExecution, body: wire.WorkflowStatus) -> Scrip
         row = yield from read_key(body.namespace, slot_of_id(summary.run), key)
         version = None if row is None else stored_version(row.value)
         run = run._replace(version=b"" if version is None else text_of(version.version))
-    room = performance.asked.asker.answer_bytes_max - _STATUS_BYTES
+    room = execution.asked.protocol_limits.answer_bytes_max - _STATUS_BYTES
     # The only SDK with such a limit does not read the output.
     return run if len(run.input) + len(run.output or b"") <= room else run._replace(output=None)
 
 
-def _signal(performance: MultiStepExecution, body: wire.WorkflowSignal) -> Script[Answer]:
-    details = yield from find_run(performance.relay, body.namespace, body.run, whole=False)
+def _signal(execution: MultiStepExecution, body: wire.WorkflowSignal) -> Script[Answer]:
+    details = yield from find_run(execution.relay, body.namespace, body.run, whole=False)
     assert details.summary is not None
     # A session belongs to a partition, which the client can only know from an id.
-    performance.uses_session = id_in(body.run) is not None
+    execution.uses_session = id_in(body.run) is not None
     answer = yield RunSend(body.namespace, details.summary.run, body.signal, body.data)
     if not isinstance(answer, Refusal):
         return Done()
@@ -200,8 +200,8 @@ def _signal(performance: MultiStepExecution, body: wire.WorkflowSignal) -> Scrip
     return answer
 
 
-def _cancel(performance: MultiStepExecution, body: wire.WorkflowCancel) -> Script[Answer]:
-    details = yield from find_run(performance.relay, body.namespace, body.run, whole=False)
+def _cancel(execution: MultiStepExecution, body: wire.WorkflowCancel) -> Script[Answer]:
+    details = yield from find_run(execution.relay, body.namespace, body.run, whole=False)
     assert details.summary is not None
     reason = body.reason or b"cancelled by user"
     yield from ask(RunOrder(body.namespace, details.summary.run, int(Order.CANCEL), None, reason))

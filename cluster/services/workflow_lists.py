@@ -123,10 +123,10 @@ def _bad_cursor() -> ProtocolError:
 class RunListing:
     """Merges the runs of partitions by their times. Its cursor has a place in each of them."""
 
-    def __init__(self, performance: MultiStepExecution, body: WorkflowListRuns) -> None:
-        self._performance = performance
+    def __init__(self, execution: MultiStepExecution, body: WorkflowListRuns) -> None:
+        self._execution = execution
         self._body = body
-        self._count = performance.relay.partition_count
+        self._count = execution.relay.partition_count
         self._firsts: dict[int, int] = {}
         """For each partition that has more: the number of its next run, or 0 at the beginning."""
         self._behind = b""
@@ -136,9 +136,9 @@ class RunListing:
         self._found: list[RunEntry] = []
 
     def run(self) -> Script[Answer]:
-        body, performance = self._body, self._performance
+        body, execution = self._body, self._execution
         # A search that finds little answers with a short page before the client gives up.
-        reserve_ms = max(performance.left_ms // 2, performance.left_ms - 2000)
+        reserve_ms = max(execution.left_ms // 2, execution.left_ms - 2000)
         yield from self._resume()
         while self._firsts and len(self._found) < body.limit:
             lists: dict[int, list[ScannedRun]] = {}
@@ -146,12 +146,12 @@ class RunListing:
                 runs = yield from self._scan(partition)
                 lists[partition] = runs
             self._merge(lists)
-            if performance.left_ms < reserve_ms:
+            if execution.left_ms < reserve_ms:
                 break
         return RunEntries(tuple(self._found), self._cursor() if self._firsts else None)
 
     def _resume(self) -> Script[None]:
-        body, relay = self._body, self._performance.relay
+        body, relay = self._body, self._execution.relay
         partitions = list(range(self._count))
         if body.workflow:
             slot = relay.slot_of(body.namespace, function_name(body.workflow))
@@ -178,7 +178,7 @@ class RunListing:
 
     def _cursor(self) -> bytes:
         body = self._body
-        is_official = self._performance.asked.context is None
+        is_official = self._execution.asked.context is None
         if is_official and body.workflow and len(self._found) == body.limit:
             return self._found[-1].run
         places = [(self._behind_partition, self._behind_ms), *self._firsts.items()]

@@ -1,7 +1,7 @@
 """Starts the run of a workflow.
 
 A name lives in its own partition. The commit that claims it posts the START, so a node that dies
-leaves no name without a run. The node then sends the same START itself, to hear the answer.
+leaves no name without a run. The node then sends the same START itself, to hear the response.
 """
 
 from __future__ import annotations

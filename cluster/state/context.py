@@ -39,13 +39,13 @@ class BaseContext:
         "level",
         "listening",
         "recent",
-        "rests",
         "revision",
         "sessions",
         "stamp_ms",
         "timers",
         "touched",
         "txn",
+        "yield_points",
     )
 
     txn: WriteTransaction
@@ -62,7 +62,7 @@ class BaseContext:
         self.last_id = 0
         self.recent = RecentChanges()
         """The latest changes of keys. They are not part of the state either."""
-        self.rests = YieldPoints()
+        self.yield_points = YieldPoints()
         """Where long commands count their steps."""
         self.touched: dict[bytes, int] = {}
         self.listening = False

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
-from cluster.state.yield_points import NO_RESTS, YieldPoints
+from cluster.state.yield_points import NO_YIELD_POINTS, YieldPoints
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -55,7 +55,9 @@ class Garbage:
         txn.put(Table.GARBAGE, key, seal(key, last))
         self._any = True
 
-    def collect(self, txn: WriteTransaction, work: int = 0, rests: YieldPoints = NO_RESTS) -> None:
+    def collect(
+        self, txn: WriteTransaction, work: int = 0, yield_points: YieldPoints = NO_YIELD_POINTS
+    ) -> None:
         """Deletes garbage, including rows of the GARBAGE table, in an entry whose commands touched
         about `work` rows."""
         room = ROWS_PER_ENTRY + ROWS_PER_ROW * work
@@ -68,7 +70,7 @@ class Garbage:
             table = Table(heap[0][0])
             rows = self._first_rows(txn, heap[0], last, room)
             for key, row in rows:
-                rests.step()
+                yield_points.step()
                 txn.delete(table, key)
                 if table in self._also:
                     self._also[table](txn, key, row)

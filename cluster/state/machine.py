@@ -229,7 +229,7 @@ class StateMachine:
         context.begin_entry(txn, index, max(context.stamp_ms, stamp_ms))
         results: list[Result] = []
         deferred = deferred_by(payload)
-        are_timers_due, rests = not deferred & DEFER_TIMERS, context.rests
+        are_timers_due, yield_points = not deferred & DEFER_TIMERS, context.yield_points
         for command in commands:
             code, session_id, sequence = command[0], command[1], command[2]
             if are_timers_due and code != self._before_timers:
@@ -239,7 +239,7 @@ class StateMachine:
             if freeze.is_on and result is None and not self._runs_frozen(command):
                 result = (FROZEN,)
             if result is None:
-                rests.command = len(results)
+                yield_points.command = len(results)
                 result = handlers[code](context, command)
                 if session_id and cast(int, result[0]) != EMPTY:
                     sessions.keep(session_id, sequence, result)

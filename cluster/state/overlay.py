@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Protocol, cast
 from cluster.state.checksum import seal
 from cluster.state.packing import pack
 from cluster.state.store import KEY_BYTES_MAX, Table, WriteTransaction
-from cluster.state.yield_points import NO_RESTS, PART, YieldPoints, sort_resting
+from cluster.state.yield_points import NO_YIELD_POINTS, PART, YieldPoints, sort_resting
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -26,7 +26,7 @@ _UNSCANNED_MAX: Final = 16_384
 """After so many changes without a scan, sorting anew is cheaper than keeping the order."""
 
 MANY_ROWS = 16 * PART
-"""More changes of a table are sorted with rests."""
+"""More changes of a table are sorted with yield points."""
 _WRITTEN_ROWS: Final = 256
 
 _DRAFTED: Final = bytes(768)
@@ -89,18 +89,18 @@ class _Changes:
         """From `gap_start` on, there is no unchanged row below before this one; None: none at all.
         So a scan of rows that come and go in memory does not ask the store each time."""
 
-    def sorted_keys(self, rests: YieldPoints) -> list[bytes]:
+    def sorted_keys(self, yield_points: YieldPoints) -> list[bytes]:
         self.unscanned = 0
         keys = self.keys
         if keys is None:
-            keys = self.keys = self.list_keys(rests)
+            keys = self.keys = self.list_keys(yield_points)
         return keys
 
-    def list_keys(self, rests: YieldPoints) -> list[bytes]:
+    def list_keys(self, yield_points: YieldPoints) -> list[bytes]:
         keys = [key for key, value in self.old.items() if value is not None]
         keys.extend(self.new)
         if len(keys) > MANY_ROWS:
-            return sort_resting(keys, rests)
+            return sort_resting(keys, yield_points)
         keys.sort()
         return keys
 
@@ -146,10 +146,10 @@ class Overlay(WriteTransaction):
     `below` must not change meanwhile, since the changes are only valid for that state.
     """
 
-    __slots__ = ("_below", "_rests", "_tables", "long_keys", "nbytes")
+    __slots__ = ("_below", "_tables", "_yield_points", "long_keys", "nbytes")
 
-    def __init__(self, below: ReadTransaction, rests: YieldPoints = NO_RESTS) -> None:
-        self._rests = rests
+    def __init__(self, below: ReadTransaction, yield_points: YieldPoints = NO_YIELD_POINTS) -> None:
+        self._yield_points = yield_points
         self.begin_anew(below)
 
     def begin_anew(self, below: ReadTransaction) -> None:
@@ -172,9 +172,9 @@ class Overlay(WriteTransaction):
             return []
         return list(changes.old) + [key for key in changes.new if key not in changes.old]
 
-    def copy(self, rests: YieldPoints = NO_RESTS) -> Overlay:
+    def copy(self, yield_points: YieldPoints = NO_YIELD_POINTS) -> Overlay:
         """The same content, which later changes of this one do not reach."""
-        copy = Overlay(self._below, rests)
+        copy = Overlay(self._below, yield_points)
         for number, changes in enumerate(self._tables):
             if changes is not None:
                 self._write_late(changes)
@@ -210,7 +210,7 @@ class Overlay(WriteTransaction):
         if changes is None:
             return self._below.scan(table, start)
         self._write_late(changes)
-        keys = changes.sorted_keys(self._rests)
+        keys = changes.sorted_keys(self._yield_points)
         at = 0 if not keys or start <= keys[0] else _bisect_left(keys, start)
         return self._forwards(table, changes, start, keys, at)
 
@@ -219,7 +219,7 @@ class Overlay(WriteTransaction):
         if changes is None:
             return self._below.scan_back(table, start)
         self._write_late(changes)
-        return self._backwards(table, changes, start, changes.sorted_keys(self._rests))
+        return self._backwards(table, changes, start, changes.sorted_keys(self._yield_points))
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
         assert 0 < len(key) <= KEY_BYTES_MAX, f"invalid {table.name} key length: {len(key)} bytes"
@@ -320,7 +320,7 @@ class Overlay(WriteTransaction):
             changes.old[key] = None
             self.nbytes += len(key) + _ROW_BYTES
 
-    def write_to(self, txn: WriteTransaction, rests: YieldPoints = NO_RESTS) -> None:
+    def write_to(self, txn: WriteTransaction, yield_points: YieldPoints = NO_YIELD_POINTS) -> None:
         """Applies the changes to `txn`. Raises `StoreFull`."""
         for full in self.long_keys:
             note_long_key(txn, full)
@@ -331,13 +331,13 @@ class Overlay(WriteTransaction):
             self._write_late(changes)
             for key, value in changes.old.items():
                 if value is None:
-                    rests.step()
+                    yield_points.step()
                     txn.delete(table, key)
-            keys = changes.keys or changes.list_keys(rests)
+            keys = changes.keys or changes.list_keys(yield_points)
             for at in range(0, len(keys), _WRITTEN_ROWS):
                 some = keys[at : at + _WRITTEN_ROWS]
                 txn.put_all(table, zip(some, changes.values_of(some), strict=True))
-                rests.step(len(some))
+                yield_points.step(len(some))
 
     def changed_keys(self) -> list[tuple[Table, bytes]]:
         self.write_late()
@@ -347,17 +347,17 @@ class Overlay(WriteTransaction):
                 found += [(_TABLES[number], key) for key in [*changes.old, *changes.new]]
         return found
 
-    def release(self, rests: YieldPoints) -> None:
+    def release(self, yield_points: YieldPoints) -> None:
         """Frees many changes step by step; `begin_anew` must follow."""
         for changes in self._tables:
             if changes is not None:
                 changes.keys = None
                 while changes.new:
                     changes.new.popitem()
-                    rests.step()
+                    yield_points.step()
                 while changes.old:
                     changes.old.popitem()
-                    rests.step()
+                    yield_points.step()
 
     def move_to(self, below: ReadTransaction) -> None:
         """Reads from another transaction, which must show the same state."""
@@ -440,7 +440,7 @@ class Overlay(WriteTransaction):
                     continue
                 run.append(key)
                 if len(run) > PART:
-                    self._rests.step()
+                    self._yield_points.step()
                 if key in skips:
                     at = skips[key]
                     break

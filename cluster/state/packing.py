@@ -32,14 +32,16 @@ def unpack(packed: bytes) -> object:
     return _unpackb(packed, use_list=False, strict_map_key=False)
 
 
-def unpack_arrays(packed: bytes, most: int, rests: YieldPoints) -> tuple[tuple[object, ...], ...]:
-    """As `unpack`, but with rests, for an array of at most so many arrays. Raises ValueError for
-    anything else."""
+def unpack_arrays(
+    packed: bytes, most: int, yield_points: YieldPoints
+) -> tuple[tuple[object, ...], ...]:
+    """As `unpack`, but with yield points, for an array of at most so many arrays. Raises ValueError
+    for anything else."""
     unpacker: Any = msgpack.Unpacker(
         BytesIO(packed), use_list=False, strict_map_key=False, max_buffer_size=len(packed)
     )
     arrays: list[tuple[object, ...]] = []
-    rests.meter.nbytes += len(packed)
+    yield_points.meter.nbytes += len(packed)
     try:
         count: int = unpacker.read_array_header()
         for _ in range(min(count, most)):
@@ -50,8 +52,8 @@ def unpack_arrays(packed: bytes, most: int, rests: YieldPoints) -> tuple[tuple[o
                 items.extend(islice(unpacker, part))
                 if len(items) < at + part:
                     raise ValueError("a MessagePack array is truncated")
-                rests.meter.nbytes += _ITEM_BYTES * part
-                rests.step(1 + (part >> 3))
+                yield_points.meter.nbytes += _ITEM_BYTES * part
+                yield_points.step(1 + (part >> 3))
             arrays.append(tuple(items))
     except msgpack.UnpackException as error:
         raise ValueError("the MessagePack arrays are truncated") from error

@@ -210,7 +210,7 @@ class Sessions:
         self._stamp_ms = stamp_ms
 
     def admit(self, session_id: int, sequence: int, floor: int) -> Result | None:
-        """The answer to a command that must not run (again); None if it must run now."""
+        """The response to a command that must not run (again); None if it must run now."""
         session = self._latest
         if session is None or session.id != session_id:
             session = self._latest = self._sessions.get(session_id)

@@ -1,4 +1,5 @@
-"""Lets long work rest now and then, so that the event loop goes on. It never changes a result."""
+"""Lets long work yield now and then, so that the event loop continues. It never changes a
+result."""
 
 from __future__ import annotations
 
@@ -9,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 STEPS = 256
-"""Between two offers to rest. A step is a few microseconds: a row, or 4 KiB."""
+"""Between two offers to yield. A step is a few microseconds: a row, or 4 KiB."""
 PART: Final = 4096
 """Items that a loop may take at once, if each is less than a step."""
 
@@ -54,10 +55,10 @@ class YieldPoints:
             rest()
 
 
-NO_RESTS: Final = YieldPoints()
+NO_YIELD_POINTS: Final = YieldPoints()
 
 
-def sort_resting(keys: list[bytes], rests: YieldPoints, part: int = 4 * PART) -> list[bytes]:
+def sort_resting(keys: list[bytes], yield_points: YieldPoints, part: int = 4 * PART) -> list[bytes]:
     """Sorts different keys. One sort of a million would take a second, so it sorts parts, and then
     merges them range by range."""
     runs: list[list[bytes]] = []
@@ -66,7 +67,7 @@ def sort_resting(keys: list[bytes], rests: YieldPoints, part: int = 4 * PART) ->
     for at in range(0, len(keys), part):
         runs.append(sorted(keys[at : at + part]))
         samples += runs[-1][:: max(1, part // count)]
-        rests.offer()
+        yield_points.offer()
     samples.sort()
     merged: list[bytes] = []
     starts = [0] * len(runs)
@@ -78,5 +79,5 @@ def sort_resting(keys: list[bytes], rests: YieldPoints, part: int = 4 * PART) ->
             starts[number] = end
         within.sort()
         merged += within
-        rests.offer()
+        yield_points.offer()
     return merged

@@ -34,7 +34,7 @@ def has_checkpoint(folder: Path) -> bool:
 
 
 def record_of(env: lmdb.Environment, data: Path) -> bytes:
-    """The checkpoint of the last commit; no other one may be under way. Raises OSError."""
+    """The checkpoint of the last commit; no other one may be in progress. Raises OSError."""
     page_bytes: int = env.stat()["psize"]
     with data.open("rb", buffering=0) as file:
         first, second = [os.pread(file.fileno(), _META_BYTES, at) for at in (0, page_bytes)]

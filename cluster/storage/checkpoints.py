@@ -35,8 +35,8 @@ class Checkpoints(Protocol):
 
     def begin(self, index: int) -> Callable[[], None]:
         """Pins the last commit, which ends with this entry. Returns a function that makes it
-        durable: that blocks, and may run in any thread while commits go on. Both raise OSError, the
-        function also SyncFailed."""
+        durable: that blocks, and may run in any thread while commits continue. Both raise OSError,
+        the function also SyncFailed."""
         ...
 
     def end(self, *, is_durable: bool) -> None:

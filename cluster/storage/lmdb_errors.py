@@ -42,7 +42,7 @@ def means_full(error: BaseException, folder: Path) -> bool:
     if isinstance(error, lmdb.DiskError) or any(each in text for each in _FULL):
         return True
     # LMDB reports a partial write, as on a disk that fills up, as an I/O error.
-    return _DISK_ERROR in text and not _has_room(folder)
+    return _DISK_ERROR in text and not _has_capacity(folder)
 
 
 def means_broken_disk(error: BaseException) -> bool:
@@ -64,7 +64,7 @@ def no_address_space(file: Path) -> OSError:
     return OSError(errno.ENOMEM, f"no address space is left to map {file}: {MORE_ADDRESS_SPACE}")
 
 
-def _has_room(folder: Path) -> bool:
+def _has_capacity(folder: Path) -> bool:
     """Whether a file of 1 MiB fits there, as far as can be told."""
     path = folder / "room.tmp"
     try:

@@ -99,7 +99,7 @@ def opening(folder: Path) -> Generator[None]:
     rules.
     """
     mark = folder / (_OPENING_AGAIN if killed_by(folder) else _OPENING)
-    with suppress(OSError):  # A new state has no folder yet, and a full disk no room.
+    with suppress(OSError):  # A new state has no folder yet, and a full disk no capacity.
         mark.touch()
     try:
         yield

@@ -49,7 +49,7 @@ class Wal:
     ) -> None:
         """Read the log in `storage`; use `open`."""
         self.holds_back = False
-        """Set by the owner to make `has_room` return false although the disk has space."""
+        """Set by the owner to make `has_capacity` return false although the disk has space."""
         self.segment_bytes = config.segment_bytes
         self._storage = storage
         self._config = config
@@ -194,7 +194,7 @@ class Wal:
             self.write_and_sync(ticket)
             self.complete(ticket)
 
-    def has_room(self, nbytes: int) -> bool:
+    def has_capacity(self, nbytes: int) -> bool:
         """Whether an entry of `nbytes` may be appended: false while the disk is full.
 
         It becomes true again when `prepare_next_segment` finds space and the failed batch is
@@ -221,8 +221,8 @@ class Wal:
     def prepare_next_segment(self) -> None:
         """Create the next segment unless one is ready. Blocks; may run in any thread.
 
-        A full disk raises nothing, but makes `has_room` false. After any other `OSError` the log is
-        unusable.
+        A full disk raises nothing, but makes `has_capacity` false. After any other `OSError` the
+        log is unusable.
         """
         self._buffer.check()
         try:
@@ -283,9 +283,9 @@ class Wal:
         """Reuse or delete the segments that `plan_release` gave up. Blocks; may run in any thread.
 
         It may run at the same time as `write_and_sync` and `prepare_next_segment`. Up to two
-        segments become the next ones, which makes `has_room` true on a full disk; the others are
-        deleted, oldest first. A full disk postpones the rest; after any other `OSError` the log is
-        unusable.
+        segments become the next ones, which makes `has_capacity` true on a full disk; the others
+        are deleted, oldest first. A full disk postpones the rest; after any other `OSError` the log
+        is unusable.
         """
         self._buffer.check()
         try:

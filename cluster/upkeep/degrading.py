@@ -127,7 +127,7 @@ class DegradedRestart:
         if failure is None or failure.first != failure.last:
             return False
         index = failure.last
-        if index <= group.applied_index:  # Only its answer needed the damaged row.
+        if index <= group.applied_index:  # Only its response needed the damaged row.
             return not partition.replica.is_degraded
         if group.members.peers or log.term_at(index) != group.leads_term:
             return False

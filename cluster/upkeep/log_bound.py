@@ -71,7 +71,7 @@ class LogBound:
         return self.longer(usual, wanted)
 
     def longer(self, usual: int, wanted: int) -> int:
-        """A limit between these two, as far as the disk has room."""
+        """A limit between these two, as far as the disk has capacity."""
         if wanted <= usual:
             return usual
         room = (self._free_bytes() or 0) // self._member_count + self._wal.bytes_in_use

@@ -54,7 +54,7 @@ class LogGuard:
         if refuses != self._refuses:
             self._refuses = refuses
             self._tell(in_use, busy=busy)
-        full = not wal.holds_back and not wal.has_room(_ROOM_BYTES)
+        full = not wal.holds_back and not wal.has_capacity(_ROOM_BYTES)
         for partition in self._partitions.values():
             partition.log_too_long = refuses
             partition.log_full = full

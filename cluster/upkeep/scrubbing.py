@@ -27,7 +27,7 @@ _STEP_ROWS: Final = 4096
 class Scrubber:
     """Call `tick` often. Time and order are random, so that replicas do not stop together, and
     restarts leave no partition out. `works` tells whether a peer's replica is running.
-    `check_snapshot` starts the check of a kept snapshot, or returns false for another try."""
+    `check_snapshot` starts the check of a kept snapshot, or returns false for another attempt."""
 
     def __init__(
         self,

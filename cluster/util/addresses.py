@@ -1,4 +1,4 @@
-"""Parses network addresses and the founding member list."""
+"""Parses network addresses and the bootstrap member list."""
 
 from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple

@@ -47,7 +47,8 @@ async def listen(
 async def stop_listening(server: asyncio.Server) -> None:
     """Closes the sockets. Connections stay open, and each has reached its protocol by then."""
     # asyncio makes the transport of a connection one iteration after accepting it, and leaks the
-    # connection if its server has closed in between. uvloop goes on accepting, without that fault.
+    # connection if its server has closed in between. uvloop continues accepting, without that
+    # fault.
     for descriptor in _descriptors(server):
         asyncio.get_running_loop().remove_reader(descriptor)
     try:

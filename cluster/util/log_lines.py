@@ -13,7 +13,7 @@ _VERBOSE = ("flo.gateway", "flo.snapshot")
 
 
 class _LineHandler(logging.StreamHandler):  # type: ignore[type-arg]  # the class takes none at run time
-    """Loses lines that cannot be written, as on a full disk; the node goes on."""
+    """Loses lines that cannot be written, as on a full disk; the node continues."""
 
     def handleError(self, record: logging.LogRecord) -> None:
         if not isinstance(sys.exc_info()[1], OSError):

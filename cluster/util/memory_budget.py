@@ -86,7 +86,7 @@ class MemoryBudget:
     def is_oversize(self, owner: object) -> bool:
         return owner is self._oversize
 
-    def has_room_for_reply(self, nbytes: int) -> bool:
+    def has_capacity_for_reply(self, nbytes: int) -> bool:
         """Whether the finished reply of a read may be kept until it is sent. One alone may."""
         if nbytes > LARGE_ANSWER_BYTES and not self.unread.has_large(nbytes):
             return False

@@ -1,7 +1,8 @@
 """The addresses at which a backup asks: those that the user gave, and those proven to be alike.
 
 From here, the address that a node tells may lead nowhere, or to another cluster. That one has the
-same id if it has the same settings, so the proof is that the address knows the entry of a new cut.
+same id if it has the same settings, so the proof is that the address knows the entry of a new
+restore point.
 """
 
 import asyncio
@@ -34,7 +35,7 @@ class Addresses:
         self._tried_at: dict[int, float] = {}
 
     async def call(self, body: BackupBody, node: int, timeout_ms: float) -> Any:  # noqa: ANN401
-        """One try, at the node's own address if possible; node 0 is any. Raises FloError."""
+        """One attempt, at the node's own address if possible; node 0 is any. Raises FloError."""
         endpoint = self._of_node.get(node) or self._usable[0]
         try:
             return await self._caller.call_node(endpoint, body, timeout_ms=timeout_ms)

@@ -1,4 +1,4 @@
-"""Verifies all files of a backup, and goes on after a damaged one."""
+"""Verifies all files of a backup, and continues after a damaged one."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -16,7 +16,8 @@ class Verifier:
         """Checks its rows."""
 
     def mismatches(self, _cuts: Sequence[RestorePoint], _advance: Advance, /) -> list[int]:
-        """Restores the first cuts of a set. Returns the partitions that differ from a digest."""
+        """Restores the first restore points of a set. Returns the partitions that differ from a
+        digest."""
         return []
 
 
@@ -28,7 +29,7 @@ class Checker:
         self._first: RestorePoint | None = None
 
     def faults_of(self, manifests: list[Path]) -> Iterator[DamagedError]:
-        """Those of the cuts of one set, oldest first; one for each file at most."""
+        """Those of the restore points of one set, oldest first; one for each file at most."""
         before: RestorePoint | None = None
         unusable: set[Path] = set()
         for path in manifests:

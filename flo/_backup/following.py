@@ -1,4 +1,5 @@
-"""Makes a cut at each interval, and begins a new set when the present one has grown too long."""
+"""Makes a restore point at each interval, and begins a new set when the present one has grown too
+long."""
 
 import asyncio
 import time
@@ -25,8 +26,8 @@ _SETS_KEPT = 4
 _DIGESTS_S, _DIGESTS_FACTOR = 600.0, 100
 """Cuts with digests are so far apart, and take at most a hundredth of the time."""
 _DIGESTS_BYTES_MAX = 32 << 20
-"""A wrong digest would spoil all later cuts, so the set is restored before one is stored. In a
-larger set that would delay the cuts, and only the first has digests."""
+"""A wrong digest would spoil all later restore points, so the set is restored before one is stored.
+In a larger set that would delay the restore points, and only the first has digests."""
 _PART_BYTES = 128
 """In a manifest. They count as log, since a restore and a restart read them all."""
 _PRUNE_S = 60.0
@@ -58,7 +59,7 @@ class _CurrentSet:
 
 
 class ContinuousBackup:
-    """`on_cut` hears of each stored cut, `warn` of each trouble that is tried again."""
+    """`on_cut` hears of each stored restore point, `warn` of each trouble that is tried again."""
 
     def __init__(
         self,
@@ -80,7 +81,8 @@ class ContinuousBackup:
         self._warn = warn
         self._set = self._resume()
         self._renewal: asyncio.Task[BaseSnapshots] | None = None
-        """Copies the snapshots of the next set, while the present one gets further cuts."""
+        """Copies the snapshots of the next set, while the present one gets further restore
+        points."""
         self._renew_at = 0.0
         self._renew_pause_s = _RENEW_AGAIN_S
         self._digests_at = 0.0
@@ -107,9 +109,10 @@ class ContinuousBackup:
             await self.stop()
 
     async def step(self) -> None:
-        """Stores a cut, and the first of the next set if its snapshots are there."""
+        """Stores a restore point, and the first of the next set if its snapshots are there."""
         renewal = self._renewal if self._renewal and self._renewal.done() else None
-        # The present set comes first: its cut proves that the log is still that of the snapshots.
+        # The present set comes first: its restore point proves that the log is still that of the
+        # snapshots.
         cut = await self._next_cut()
         self._on_cut(cut)
         if renewal is not None and renewal is self._renewal:
@@ -120,7 +123,7 @@ class ContinuousBackup:
         is_due = self._renewal is None and time.monotonic() >= self._renew_at
         if is_due and self._set is not None and self._set.is_full(self._keep_ms):
             self._renewal = asyncio.create_task(self._recorder.begin())
-        # The cut is stored, and the next one tells the cluster again.
+        # The restore point is stored, and the next one tells the cluster again.
         with suppress(FloError):
             await self._source.note(cut.at_ms, self._every_ms)
 

@@ -1,4 +1,4 @@
-"""Copies the log of a partition up to a cut."""
+"""Copies the log of a partition up to a restore point."""
 
 import asyncio
 import time
@@ -12,7 +12,7 @@ from flo.wire.crc import crc32
 from flo.wire.messages.backup import RECORD_HEAD, LogRead, RestorePointEntry
 
 _BEHIND_S = 1.0
-"""How long a replica may take to learn that the cut is committed."""
+"""How long a replica may take to learn that the restore point is committed."""
 _POLL_S = 0.02
 
 
@@ -27,10 +27,10 @@ async def copy_log(
     file: NewFile,
     advance: Advance,
 ) -> None:
-    """Appends the entries after a snapshot's last one, or after an earlier cut. Raises GapError,
-    FloError and OSError."""
-    # The last entry of the earlier cut is read again: nodes that were started on old copies of
-    # their disks have the same identity, and another log.
+    """Appends the entries after a snapshot's last one, or after an earlier restore point. Raises
+    GapError, FloError and OSError."""
+    # The last entry of the earlier restore point is read again: nodes that were started on old
+    # copies of their disks have the same identity, and another log.
     known = after if isinstance(after, PartitionManifest) else None
     index = after.entry if isinstance(after, PartitionManifest) else after + 1
     if index > mark.entry - (known is not None):

@@ -1,4 +1,4 @@
-"""The manifest of a cut: a JSON file that is written after all files that it names."""
+"""The manifest of a restore point: a JSON file that is written after all files that it names."""
 
 import json
 import re
@@ -21,7 +21,7 @@ SET_NAME = re.compile(rf"{_STAMP}\Z")
 MANIFEST_NAME = re.compile(rf"{_STAMP}-[0-9a-f]{{32}}\.json\Z")
 LOG_NAME = re.compile(rf"{_STAMP}-[0-9a-f]{{32}}\.log\Z")
 NEXT_MANIFEST = f"manifest{UNFINISHED}"
-"""Exists from before a cut's log has its name, until it becomes the manifest."""
+"""Exists from before a restore point's log has its name, until it becomes the manifest."""
 
 _T = TypeVar("_T")
 
@@ -35,18 +35,18 @@ class Snapshot(NamedTuple):
 
 
 class PartitionManifest(NamedTuple):
-    """What a cut has of one partition: its entries up to `entry`, after those of `snapshot` or of
-    the previous cut."""
+    """What a restore point has of one partition: its entries up to `entry`, after those of
+    `snapshot` or of the previous restore point."""
 
     partition: int
     entry: int
     term: int
     crc: int
-    """Of the last entry, by which a later cut recognizes the same log."""
+    """Of the last entry, by which a later restore point recognizes the same log."""
     log_bytes: int
     """Its share of the log file, in which the partitions follow each other."""
     digest: str
-    """Of the state at the cut, as its leader had it; empty if none was made."""
+    """Of the state at the restore point, as its leader had it; empty if none was made."""
     snapshot: Snapshot | None
 
 
@@ -54,9 +54,10 @@ class RestorePoint(NamedTuple):
     cluster_id: str
     partition_count: int
     at_ms: int
-    """No write in the cut is later, by a clock that is right."""
+    """No write in the restore point is later, by a clock that is right."""
     previous: str
-    """The manifest of the cut before; empty for the first of a set, which has the snapshots."""
+    """The manifest of the restore point before; empty for the first of a set, which has the
+    snapshots."""
     log: str
     parts: tuple[PartitionManifest, ...]
     path: Path = Path()
@@ -69,7 +70,7 @@ class RestorePoint(NamedTuple):
 
     @property
     def files(self) -> list[tuple[Path, int]]:
-        """What this cut adds to its set, with sizes."""
+        """What this restore point adds to its set, with sizes."""
         folder = self.path.parent
         snapshots = [each.snapshot for each in self.parts if each.snapshot is not None]
         found = [(folder / each.file, each.size) for each in snapshots]
@@ -91,7 +92,7 @@ def time_of(path: Path) -> int:
 
 
 def write_manifest(folder: Path, cut: RestorePoint) -> RestorePoint:
-    """Returns the cut with its path. Raises OSError."""
+    """Returns the restore point with its path. Raises OSError."""
     parts = [
         {**each._asdict(), "snapshot": each.snapshot and each.snapshot._asdict()}
         for each in cut.parts

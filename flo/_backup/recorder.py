@@ -1,4 +1,4 @@
-"""Writes cuts of a cluster into the directory of a backup."""
+"""Writes restore points of a cluster into the directory of a backup."""
 
 import asyncio
 from collections.abc import Callable
@@ -41,7 +41,7 @@ class DivergedError(GapError):
 
 
 class BaseSnapshots(NamedTuple):
-    """A set that has its snapshots, and no cut yet."""
+    """A set that has its snapshots, and no restore point yet."""
 
     folder: Path
     snapshots: dict[int, Snapshot]
@@ -51,15 +51,16 @@ def time_of_cut(stamps: list[int], own_ms: int) -> int:
     """The latest of the leaders' stamps that can be right.
 
     A wrong clock leaves a partition's time ahead for long. With that time, `--at` would not find
-    the cut, and `--keep` would delete the earlier ones. So of two clocks, the lower one counts.
+    the restore point, and `--keep` would delete the earlier ones. So of two clocks, the lower one
+    counts.
     """
     usual = min(own_ms, median_high(stamps))
     return max((each for each in stamps if each <= usual + SKEW_MS), default=usual)
 
 
 class Recorder:
-    """Its methods raise FloError, BackupError and OSError. Whatever interrupts them, the cuts that
-    have a manifest stay whole."""
+    """Its methods raise FloError, BackupError and OSError. Whatever interrupts them, the restore
+    points that have a manifest stay whole."""
 
     def __init__(
         self,
@@ -86,8 +87,9 @@ class Recorder:
         self._clocks_differ = False
 
     async def create(self) -> RestorePoint:
-        """A new set with one cut."""
-        # Shows before the long copy that a cut is possible, and which addresses may be used.
+        """A new set with one restore point."""
+        # Shows before the long copy that a restore point is possible, and which addresses may be
+        # used.
         await self._source.cut(with_digests=False)
         for _ in range(_TRIES):
             try:
@@ -109,7 +111,7 @@ class Recorder:
         )
 
     async def cut(self, after: BaseSnapshots | RestorePoint, *, with_digests: bool) -> RestorePoint:
-        """Adds a cut to a set. Raises GapError too."""
+        """Adds a restore point to a set. Raises GapError too."""
         source = self._source
         marks = await source.cut(with_digests=with_digests)
         self._check_cluster()
@@ -155,7 +157,8 @@ class Recorder:
             if any(part.digest for part in read_manifest(path).parts)
         )
         cuts = [read_manifest(path) for path in manifests[: max(compared, default=1)]]
-        # The same files give the same states, and `follow` stores no cut during a restore.
+        # The same files give the same states, and `follow` stores no restore point during a
+        # restore.
         is_tried = self._tried.get(manifests[0].parent) == cuts[-1].path
         if not is_tried and self._verifier.mismatches(cuts, advance):
             raise DamagedError(
@@ -181,7 +184,7 @@ class Recorder:
         cut: RestorePoint,
         marks: tuple[RestorePointEntry, ...],
     ) -> RestorePoint:
-        """Restores a cut before it gets its manifest. Raises GapError."""
+        """Restores a restore point before it gets its manifest. Raises GapError."""
         try:
             earlier = [] if isinstance(after, BaseSnapshots) else chain_to(after.path)
             cuts = [*map(read_manifest, earlier), cut]
@@ -248,7 +251,7 @@ class Recorder:
     def _time_of(
         self, marks: tuple[RestorePointEntry, ...], after: BaseSnapshots | RestorePoint
     ) -> int:
-        """Later than that of the cut before, unless that one was far in the future."""
+        """Later than that of the restore point before, unless that one was far in the future."""
         stamps = [each.stamp_ms for each in marks]
         at_ms = time_of_cut(stamps, now_ms())
         if at_ms < max(stamps) and not self._clocks_differ:

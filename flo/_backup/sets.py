@@ -1,8 +1,8 @@
 """Reads the directory of a backup.
 
-It has a folder for each *set*: snapshots of all partitions, and a chain of cuts, each with the log
-since the one before. A set needs no other. The names of sets sort in the order in which they were
-made, also where a wrong clock has given their cuts other times.
+It has a folder for each *set*: snapshots of all partitions, and a chain of restore points, each
+with the log since the one before. A set needs no other. The names of sets sort in the order in
+which they were made, also where a wrong clock has given their restore points other times.
 """
 
 import os
@@ -48,7 +48,7 @@ def manifests_of(folder: Path) -> list[Path]:
     """Those of one set, oldest first; none if it was deleted just now.
 
     A last manifest that is lost is among them, with `*` for its digest. So whoever needs it fails,
-    and does not take an older cut for the newest.
+    and does not take an older restore point for the newest.
     """
     try:
         names = names_in(folder)
@@ -89,8 +89,8 @@ def finished_sets(directory: Path) -> list[list[Path]]:
 
 
 def check_one_cluster(sets: list[list[Path]]) -> None:
-    """Raises DamagedError for a set that begins or ends with a cut of another cluster than the
-    oldest. Damaged ones are left to whoever needs them."""
+    """Raises DamagedError for a set that begins or ends with a restore point of another cluster
+    than the oldest. Damaged ones are left to whoever needs them."""
     first: RestorePoint | None = None
     for path in (path for each in sets for path in (each[0], each[-1])):
         try:
@@ -112,7 +112,8 @@ def check_same_cluster(cut: RestorePoint, first: RestorePoint) -> None:
 
 
 def choose(directory: Path, at_ms: int | None = None) -> Path:
-    """The manifest of the last cut that is not after `at_ms`, or of the one that was made last.
+    """The manifest of the last restore point that is not after `at_ms`, or of the one that was made
+    last.
     Raises BackupError."""
     sets = finished_sets(directory)
     check_one_cluster(sets)
@@ -162,7 +163,7 @@ def check_follows(cut: RestorePoint, before: RestorePoint) -> None:
 def entries_of(
     cut: RestorePoint, numbers: Container[int] | None = None
 ) -> Iterator[tuple[PartitionManifest, int, bytes]]:
-    """Part, term and data of each entry that a cut adds, to these partitions or to all.
+    """Part, term and data of each entry that a restore point adds, to these partitions or to all.
     Raises DamagedError."""
     path = cut.path.with_name(cut.log)
     try:

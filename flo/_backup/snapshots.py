@@ -42,7 +42,7 @@ class SnapshotSourcePolicy:
 async def copy_snapshots(
     source: Source, folder: Path, advance: Advance, origins: SnapshotSourcePolicy
 ) -> dict[int, Snapshot]:
-    """Goes on with what an interrupted run has left, where a node still has that snapshot. Raises
+    """Continues with what an interrupted run has left, where a node still has that snapshot. Raises
     FloError and OSError."""
     found: dict[int, Snapshot] = {}
     numbers = [each.partition for each in source.plan.partitions]

@@ -1,4 +1,5 @@
-"""The cluster that a backup reads: its cuts, and the replicas to ask for each partition."""
+"""The cluster that a backup reads: its restore points, and the replicas to ask for each
+partition."""
 
 import asyncio
 import time
@@ -38,7 +39,7 @@ _PASSING = (
 
 
 class Source:
-    """Call `refresh` first. Its methods raise FloError, after tries for `timeout_ms`."""
+    """Call `refresh` first. Its methods raise FloError, after attempts for `timeout_ms`."""
 
     plan: wire.Sources
 
@@ -75,7 +76,7 @@ class Source:
     async def digests(
         self, marks: tuple[wire.RestorePointEntry, ...], advance: Advance
     ) -> list[str]:
-        """Of the states at a cut; empty for one that its leader has given up, or lost."""
+        """Of the states at a restore point; empty for one that its leader has given up, or lost."""
         found = dict.fromkeys(marks, "")
 
         async def fetch(node: int) -> None:
@@ -97,7 +98,7 @@ class Source:
         return digest.decode()
 
     async def note(self, at_ms: int, every_ms: int | None) -> None:
-        """With None, the cluster goes on expecting backups as often as before."""
+        """With None, the cluster continues expecting backups as often as before."""
         every_ms = self.plan.every_ms if every_ms is None else every_ms
         await self._call(wire.BackupNote(at_ms, every_ms))
 
@@ -122,7 +123,7 @@ class Source:
             yield left[0]
 
     async def ask(self, request: wire.AtNode) -> Any:  # noqa: ANN401
-        """The answer of the node that the request names."""
+        """The response of the node that the request names."""
         try:
             return await self._call(request, request.node)
         except NotFoundError:
@@ -141,7 +142,7 @@ class Source:
             try:
                 return await self._addresses.call(body, node, self._timeout_ms)
             except _PASSING as error:
-                # What a node has said tells more than that another one is away.
+                # What a node has said tells more than that another one is unreachable.
                 refusal = error if isinstance(error, ServerError) else refusal
                 waited_s = time.monotonic() - begun
                 is_over = waited_s >= self._timeout_ms / 1000
@@ -162,5 +163,5 @@ class Source:
             now, others = time.monotonic(), self._reachable.intersection(holders) - {node}
             if any(self._avoided.get(each, 0.0) <= now for each in others):
                 return True
-        # A node that reaches no other cannot tell who is away: it may have started just now.
+        # A node that reaches no other cannot tell who is unreachable: it may have started just now.
         return node not in self._reachable and len(self._reachable) > 1

@@ -41,7 +41,8 @@ def check_founding(
 
 @contextmanager
 def new_log(folder: Path) -> Iterator[NewFile]:
-    """The log of a set's next cut, whose manifest the block writes too. Raises OSError."""
+    """The log of a set's next restore point, whose manifest the block writes too. Raises
+    OSError."""
     _drop_unfinished_cut(folder)
     (folder / NEXT_MANIFEST).touch(0o600)
     try:
@@ -107,7 +108,7 @@ class Target:
         return tuple(directories)
 
     def newest(self) -> Path | None:
-        """The manifest of the cut that was made last."""
+        """The manifest of the restore point that was made last."""
         sets = self._finished()
         return sets[-1][-1] if sets else None
 

@@ -27,9 +27,9 @@ _NAMES: Final = ("key", "queue", "stream", "action", "workflow", "prefix")
 _DETAILED: Final = frozenset(
     (GroupClaim, GroupInfo, GroupRead, KvGet, KvHistory, KvMget, QueueDequeue)
 )
-"""Requests whose answers have fields that earlier clients do not read."""
+"""Requests whose responses have fields that earlier clients do not read."""
 _ENQUEUES: Final = frozenset((QueueEnqueue, QueueEnqueueBatch))
-"""Their answers have such fields if they have a deduplication key."""
+"""Their responses have such fields if they have a deduplication key."""
 _REPEATABLE: Final = frozenset((KeyCreate, KeyRemove, KeyRequire, MembersChange))
 """Requests that change something, and need no session: a second copy changes nothing."""
 
@@ -66,7 +66,6 @@ class Call:
         "channel",
         "copies",
         "deadline",
-        "era",
         "expires",
         "is_opening",
         "is_recovering",
@@ -74,6 +73,7 @@ class Call:
         "may_have_run",
         "partition",
         "returns",
+        "scope",
         "sequence",
         "session",
         "stale",
@@ -86,7 +86,7 @@ class Call:
         partition: int | None,
         deadline: float,
         budget_s: float,
-        era: CancellationScope,
+        scope: CancellationScope,
         *,
         is_write: bool,
         stale: bool = False,
@@ -98,7 +98,7 @@ class Call:
         self.partition = partition
         self.deadline = deadline
         self.budget_s = budget_s
-        self.era = era
+        self.scope = scope
         self.is_write = is_write
         # An option may be None where it is a switch.
         self.stale = bool(stale)
@@ -110,9 +110,10 @@ class Call:
         self.expires = expires
         """It comes back soon after that, unless its leases were renewed."""
         self.is_opening = False
-        """A blocking take has no session yet. The next try asks for one."""
+        """A blocking take has no session yet. The next attempt asks for one."""
         self.is_recovering = False
-        """The answer to a blocking take was lost. The next try asks for it, and does not block."""
+        """The response to a blocking take was lost. The next attempt asks for it, and does not
+        block."""
         self.attempts = 0
         self.channel: Channel | None = None
         # Set for a write once it has a sequence number. Floor and sequence number stay the same for
@@ -147,13 +148,14 @@ class Call:
             self.session = None
 
     def start_over(self) -> None:
-        """Call it after a try that has only prepared a blocking take. That try does not count."""
+        """Call it after an attempt that has only prepared a blocking take. That try does not
+        count."""
         self.attempts -= 1
         self.is_opening = self.is_recovering = False
         self.channel = None
 
     def request(self, remaining_s: float) -> Body:
-        """The body for this try: a retry blocks only for the rest of the wait."""
+        """The body for this attempt: a retry blocks only for the rest of the wait."""
         if not self.wait_s:
             return self.body
         if self.is_opening:
@@ -168,7 +170,7 @@ class Call:
         return waiting._replace(wait_ms=max(1, min(waiting.wait_ms, left_ms)))
 
     def context(self, remaining_s: float) -> CallContext:
-        """Session, deadline and consistency, which are sent with each try."""
+        """Session, deadline and consistency, which are sent with each attempt."""
         own_ms = remaining_ms = int(remaining_s * 1000)
         if self.wait_s:
             # The margin is not taken from the blocking time, as its end is a regular answer.
@@ -209,7 +211,7 @@ class Call:
 
     @property
     def endpoint(self) -> str | None:
-        """The node of the latest try."""
+        """The node of the latest attempt."""
         return None if self.channel is None else str(self.channel.endpoint)
 
     def __str__(self) -> str:
@@ -230,7 +232,7 @@ class Call:
         return self.operation + about
 
     def effort(self) -> str:
-        """Describes the tries: partition, number, last node and time."""
+        """Describes the attempts: partition, number, last node and time."""
         where = "" if self.partition is None else f"partition {self.partition}, "
         last = "" if self.channel is None else f" last at {self.channel.endpoint},"
         tries = "1 attempt" if self.attempts == 1 else f"{self.attempts} attempts"

@@ -47,7 +47,7 @@ from flo.wire.status import Ran, Reason, Refusal
 
 # One day, also used for any longer timeout.
 TIMEOUT_MS_MAX = 86_400_000
-# With less time left, another try cannot succeed.
+# With less time left, another attempt cannot succeed.
 _TRY_MIN_S = 0.02
 _MOVE_MIN_S = 0.1
 # How long a take waits for the release of what it has recovered, so that it gets the same again.
@@ -65,7 +65,7 @@ class Caller:
     """Makes calls. Beyond `in_flight_max`, further calls queue in order of arrival.
 
     `watch` is notified of every call of the program; None costs nothing. With `recovers_takes`,
-    blocking takes have sessions; a client inside a node loses no answers, and needs none.
+    blocking takes have sessions; a client inside a node loses no responses, and needs none.
     """
 
     def __init__(
@@ -100,7 +100,7 @@ class Caller:
         self._loop = self.home.loop
         self._deadlines: Deadlines[Call] = Deadlines(self._loop)
         self.sessions = Sessions(self._open_session)
-        self._era = CancellationScope()
+        self._scope = CancellationScope()
         self._for_one_node: set[Call] = set()
 
     @property
@@ -109,23 +109,23 @@ class Caller:
         return self._router.partition_count
 
     def close(self) -> None:
-        """Ends running calls with NotConnectedError, unless their answer has arrived."""
-        self._era.ended = ChannelLost(NotConnectedError, "the client was closed")
+        """Ends running calls with NotConnectedError, unless their response has arrived."""
+        self._scope.ended = ChannelLost(NotConnectedError, "the client was closed")
         self._deadlines.close()
 
     def interrupt(self) -> None:
         """Ends running calls when their connection closes; new ones are allowed."""
         self.interruptions += 1
-        self._era.ended = ChannelLost(UnexpectedEofError, "interrupted by the program")
-        self._era = CancellationScope()
+        self._scope.ended = ChannelLost(UnexpectedEofError, "interrupted by the program")
+        self._scope = CancellationScope()
 
     def move_from(self, silent: Channel) -> None:
         """Makes the calls on a channel try again, except those that would fail instead."""
         self._move(silent, "has stopped responding", lambda _call: True)
 
     def move_blocked_from(self, draining: Channel) -> None:
-        """The same for blocked calls that change nothing, or whose late answer is given back. The
-        other calls end soon, or must get their answer from this node."""
+        """The same for blocked calls that change nothing, or whose late response is given back. The
+        other calls end soon, or must get their response from this node."""
         if draining.unanswered:
             self._move(draining, "is draining", _may_block_elsewhere)
 
@@ -168,7 +168,7 @@ class Caller:
             partition,
             self._loop.time() + budget_s,
             budget_s,
-            self._era,
+            self._scope,
             is_write=is_write,
             stale=stale,
             wait_s=wait_s,
@@ -222,7 +222,7 @@ class Caller:
         """A read without a partition."""
         budget_s = self._timeout_s if timeout_ms is None else timeout_s(timeout_ms)
         deadline = self._loop.time() + budget_s
-        return Call(body, None, deadline, budget_s, self._era, is_write=False)
+        return Call(body, None, deadline, budget_s, self._scope, is_write=False)
 
     async def _run_at(self, endpoint: Endpoint, call: Call) -> Result:
         channel = await self._within(
@@ -242,7 +242,7 @@ class Caller:
         # session.
         budget_s = deadline - self._loop.time()
         body = OpenSession(partition)
-        call = Call(body, partition, deadline, budget_s, self._era, is_write=False)
+        call = Call(body, partition, deadline, budget_s, self._scope, is_write=False)
         while True:
             reply = await self._attempt(call)
             if not isinstance(reply, _FAILED):
@@ -268,7 +268,7 @@ class Caller:
             self.slots.release()
 
     async def _run_take(self, call: Call, partition: int) -> Result | None:
-        """Runs a blocking take in a session of its own, which keeps an answer that gets lost.
+        """Runs a blocking take in a session of its own, which keeps a response that gets lost.
 
         None if it must run without one, because even a new session is unknown: the number of
         partitions has changed since the call began.
@@ -295,7 +295,8 @@ class Caller:
                 return None
 
     async def _open_for(self, call: Call) -> int:
-        """Opens a session with the tries of a take, so that a failure is the take's own error."""
+        """Opens a session with the attempts of a take, so that a failure is the take's own
+        error."""
         call.is_opening = True
         while isinstance(reply := await self._attempt(call), _FAILED):
             await self._recover(call, reply)
@@ -305,7 +306,7 @@ class Caller:
     async def _take_in(self, session: Session, call: Call) -> Result | None:
         """Tries with one sequence number; None if the take must begin again.
 
-        Recovered leases are released and taken anew, not used: the node of the lost try may
+        Recovered leases are released and taken anew, not used: the node of the lost attempt may
         release them too, and then two consumers would have them.
         """
         while isinstance(reply := await self._attempt(call), _FAILED):
@@ -326,8 +327,8 @@ class Caller:
 
     async def _attempt(self, call: Call, channel: Channel | None = None) -> Reply:
         """Sends the request, on `channel` if given, and waits for the outcome."""
-        if call.era.ended is not None:
-            raise failures.ended_error(call, call.era.ended)
+        if call.scope.ended is not None:
+            raise failures.ended_error(call, call.scope.ended)
         call.attempts += 1
         if call.is_write and call.session is None:
             session = self.sessions.current(cast(int, call.partition))
@@ -356,7 +357,7 @@ class Caller:
             del waiting[reply]
 
     def _give_back(self, call: Call, reply: Reply) -> "asyncio.Future[Reply] | None":
-        """Releases what the latest try has leased, if anything: the program does not get it."""
+        """Releases what the latest attempt has leased, if anything: the program does not get it."""
         unseen = report(call.body, reply, Outcome.UNSEEN)
         if unseen is None or call.channel is None:
             return None
@@ -388,7 +389,7 @@ class Caller:
             raise self._error(call, reply)
         if isinstance(reply, ChannelLost):
             call.may_have_run = True
-            if call.era.ended is not None:
+            if call.scope.ended is not None:
                 raise self._error(call, reply)
             self._router.refresh()
         elif reply.reason is Reason.SESSION_UNKNOWN:
@@ -402,7 +403,8 @@ class Caller:
         remaining_s = call.deadline - self._loop.time()
         least_s = _TRY_MIN_S
         if isinstance(reply, Refusal) and reply.reason is Reason.LEADER_UNKNOWN:
-            # The node has already waited for a leader for most of the time, so its answer is final.
+            # The node has already waited for a leader for most of the time, so its response is
+            # final.
             least_s = max(least_s, (call.budget_s - call.wait_s) * _LEADER_WAIT_SHARE)
             # It may be cut off, and be the only node that this client is connected to.
             self._router.pool.connect_all()
@@ -439,8 +441,8 @@ class Caller:
         call.may_have_run = True
         if isinstance(reply, DeadlineExpired):
             return failures.timeout_error(call)
-        if call.era.ended is not None:
-            return failures.ended_error(call, call.era.ended)
+        if call.scope.ended is not None:
+            return failures.ended_error(call, call.scope.ended)
         return failures.lost_error(call, reply)
 
     async def _new_session(self, call: Call) -> Session:
@@ -468,8 +470,8 @@ class Caller:
                 await channel.writable()
             else:
                 return channel
-            if call.era.ended is not None:
-                raise failures.ended_error(call, call.era.ended)
+            if call.scope.ended is not None:
+                raise failures.ended_error(call, call.scope.ended)
 
     def _unreachable_message(self) -> str:
         pool = self._router.pool

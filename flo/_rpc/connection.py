@@ -49,7 +49,7 @@ _READ_BYTES = 64 << 10
 _CANCEL_MS = 1000
 # A node ends a connection that is silent for 10 s while a request waits that announced pings.
 PING_INTERVAL_S = 5.0
-# After a longer silence, the node wants a sign that an answer with messages has arrived. It asks
+# After a longer silence, the node wants a sign that a response with messages has arrived. It asks
 # for one after 2 s, so it gets it in any case.
 _SIGN_AFTER_S = 1.0
 _TLS_ALERT = b"\x15\x03"

@@ -112,7 +112,7 @@ def key_error(call: Call, refused: UnauthorizedError) -> FloError:
 
 
 def lost_error(call: Call, lost: ChannelLost) -> FloError:
-    """The exception for a connection that was lost before the answer."""
+    """The exception for a connection that was lost before the response."""
     message = f"{call}: {lost.message} ({call.effort()})" + _advice(call)
     return lost.error(message, outcome=call.outcome)
 

@@ -28,29 +28,29 @@ class LeaseHolder(Protocol):
 
 
 class HolderRegistry:
-    """The keepers of one client."""
+    """The lease holders of one client."""
 
     def __init__(self) -> None:
-        self._keepers: set[LeaseHolder] = set()
+        self._holders: set[LeaseHolder] = set()
 
-    def add(self, keeper: LeaseHolder) -> None:
-        self._keepers.add(keeper)
+    def add(self, holder: LeaseHolder) -> None:
+        self._holders.add(holder)
 
-    def discard(self, keeper: LeaseHolder) -> None:
-        self._keepers.discard(keeper)
+    def discard(self, holder: LeaseHolder) -> None:
+        self._holders.discard(holder)
 
     def release(self, where: tuple[bytes, ...], keys: Iterable[object]) -> None:
-        """Tells the keepers of a queue or group what the program has reported itself."""
-        for keeper in self._keepers:
-            if keeper.where == where:
-                keeper.release(keys)
+        """Tells the lease holders of a queue or group what the program has reported itself."""
+        for holder in self._holders:
+            if holder.where == where:
+                holder.release(keys)
 
     async def give_back(self) -> None:
         """Returns everything that nobody has begun; for a client that is about to close."""
-        if not self._keepers:
+        if not self._holders:
             return
         try:
             async with asyncio.timeout(CLOSE_S):
-                await asyncio.gather(*(keeper.give_back() for keeper in self._keepers))
+                await asyncio.gather(*(holder.give_back() for holder in self._holders))
         except (FloError, TimeoutError):
             return  # It comes back when its lease ends.

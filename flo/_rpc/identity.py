@@ -24,9 +24,10 @@ from flo.wire.messages.node import ClusterIdentity, ClusterIdentityRequest
 from flo.wire.status import Reason, Refusal
 
 VOTE_S = 0.5
-"""How long a new client waits for addresses whose answers could change its choice."""
+"""How long a new client waits for addresses whose responses could change its choice."""
 PROVISIONAL_S = 5.0
-"""For so long, late answers can overturn a choice that most given addresses have not confirmed."""
+"""For so long, late responses can overturn a choice that most given addresses have not
+confirmed."""
 POLL_S = 1.5
 """How long all known addresses have to answer before a running client changes its cluster."""
 _ASK_AGAIN = RetryPolicy(initial_backoff_ms=20, max_backoff_ms=5_000)
@@ -69,7 +70,7 @@ class IdentityConnector:
         """Channels to nodes that tell no identity. They are only for calls that name the node."""
         self._used: set[Channel] = set()
         self._told: dict[Channel, str | None] = {}
-        """The answers on the used channels, as `_identity_in` returns them."""
+        """The responses on the used channels, as `_identity_in` returns them."""
         self._unheard = set(given)
         self._may_ask = False
         self._news = asyncio.Event()
@@ -97,7 +98,7 @@ class IdentityConnector:
 
     def begin_asking(self) -> None:
         """Call it when the request for the table is sent. That must come first, since a port that
-        needs TLS answers only the first request, and the program has to see this answer."""
+        needs TLS answers only the first request, and the program has to see this response."""
         if not self._may_ask:
             self._may_ask = True
             for channel in self._used - self._told.keys():

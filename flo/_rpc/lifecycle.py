@@ -168,10 +168,10 @@ class Link:
         if not self._router.partition_count:
             raise ProtocolError("the node knows no partitions: has its cluster been bootstrapped?")
         self.pool.start()
-        detours = FailoverMonitor(self._router, self._tasks, self.caller.move_from)
-        self._tasks.spawn(detours.watch(), "flo detours")
-        roster = NodeDiscovery(self._router, self.caller.move_blocked_from)
-        self._tasks.spawn(roster.watch(), "flo list of nodes")
+        failover = FailoverMonitor(self._router, self._tasks, self.caller.move_from)
+        self._tasks.spawn(failover.watch(), "flo detours")
+        discovery = NodeDiscovery(self._router, self.caller.move_blocked_from)
+        self._tasks.spawn(discovery.watch(), "flo list of nodes")
         self._tasks.spawn(
             self._router.keep_fresh(self.caller.partition_table), "flo partition table"
         )

@@ -20,7 +20,7 @@ class OwningLoop:
         # Set to 0 after a fork, which no thread has as its id, so one comparison detects both
         # errors.
         self.thread = get_ident()
-        _homes.add(self)
+        _owning_loops.add(self)
 
     @property
     def gone(self) -> bool:
@@ -47,13 +47,13 @@ class OwningLoop:
             )
 
 
-_homes: WeakSet[OwningLoop] = WeakSet()
+_owning_loops: WeakSet[OwningLoop] = WeakSet()
 
 
 def _forked() -> None:
-    for home in _homes:
+    for home in _owning_loops:
         home.thread = 0
-    _homes.clear()
+    _owning_loops.clear()
 
 
 after_fork(_forked)

@@ -32,7 +32,7 @@ ASK_AFTER_S = 0.5
 # After this time a second connection is tried, if the node was asked in vain. The calls move to it
 # if the node answers there.
 DOUBT_AFTER_S = 1.0
-# How long an answer on the first connection may come later than that on the second.
+# How long a response on the first connection may come later than that on the second.
 _LATER_S = 0.1
 # How long no further one is tried after that, as many clients may wait for the same busy node.
 _TRUST_S = 10.0

@@ -56,9 +56,9 @@ class PoolNode:
         self.error = "not tried yet"
         self.error_type: type[OSError] = OSError
         self.is_busy = False
-        """At the last try it could not check the key, or name its cluster, yet."""
+        """At the last attempt it could not check the key, or name its cluster, yet."""
         self.refused_s: float | None = None
-        """When it refused the key, if it did so at the last try."""
+        """When it refused the key, if it did so at the last attempt."""
 
     def note_error(self, error: OSError, now: float) -> None:
         """Records why no connection was made."""

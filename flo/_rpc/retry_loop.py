@@ -1,4 +1,4 @@
-"""Repeats a call through outages, for loops that go on as long as their client is open."""
+"""Repeats a call through outages, for loops that continue as long as their client is open."""
 
 import asyncio
 import logging
@@ -23,8 +23,8 @@ _T = TypeVar("_T")
 async def persist(
     caller: Callable[[], Caller], call: Callable[[], Awaitable[_T]], until: float = inf
 ) -> _T:
-    """Returns the call's result, after as many tries as it takes, or as begin before `until` on the
-    monotonic clock.
+    """Returns the call's result, after as many attempts as it takes, or as begin before `until` on
+    the monotonic clock.
 
     Raises permanent refusals, NotConnectedError once the client is closed, and what ends the call
     when the program interrupts the client.
@@ -41,7 +41,7 @@ async def insist(
     pauses: RetryPolicy = PAUSES,
     gives_up: Callable[[], bool] = lambda: False,
 ) -> _T:
-    """As `persist`, for workers, which also go on after an interruption."""
+    """As `persist`, for workers, which also continue after an interruption."""
     failures = 0
     while True:
         try:

@@ -118,7 +118,7 @@ class Sessions:
 
     def invalidate_all(self) -> None:
         """Removes all sessions after a change of the cluster, where their ids may be those of other
-        clients. A write that is under way is told that its session is unknown."""
+        clients. A write that is in progress is told that its session is unknown."""
         for session in (*self._current.values(), *self._exclusive):
             session.session_id = _NEVER_GIVEN
         self.discard_all()

@@ -64,7 +64,7 @@ class CallTracer:
         return self._tracer.start_span(name, kind=self._kind, attributes=attributes)
 
     def end(self, span: "Span", event: CallFinished, peer: Endpoint | None) -> None:
-        """Ends the span. `peer` is the node of the latest try."""
+        """Ends the span. `peer` is the node of the latest attempt."""
         if span.is_recording():
             attributes: dict[str, AttributeValue] = {"flo.attempts": event.attempts}
             if peer is not None:

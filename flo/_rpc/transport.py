@@ -14,21 +14,21 @@ from flo.wire.status import Refusal
 
 
 class ChannelLost(NamedTuple):
-    """The channel closed before the answer arrived: the request may have run."""
+    """The channel closed before the response arrived: the request may have run."""
 
     error: type[FloError]
     message: str
 
 
 class CallMoved(ChannelLost):
-    """The node is silent or draining, so the call goes on at another one, and gets the same result
-    there if it has a session. The channel stays open."""
+    """The node is silent or draining, so the call continues at another one, and gets the same
+    result there if it has a session. The channel stays open."""
 
     __slots__ = ()
 
 
 class DeadlineExpired:
-    """The caller's deadline passed before the answer arrived."""
+    """The caller's deadline passed before the response arrived."""
 
     __slots__ = ()
 
@@ -39,7 +39,7 @@ Reply: TypeAlias = Result | Refusal | ChannelLost | DeadlineExpired
 
 
 class Channel(Protocol):
-    """A connection to one node. Requests can be sent without waiting for earlier answers."""
+    """A connection to one node. Requests can be sent without waiting for earlier responses."""
 
     @property
     def endpoint(self) -> Endpoint:
@@ -68,7 +68,7 @@ class Channel(Protocol):
         ...
 
     def send(self, body: Body, context: CallContext) -> asyncio.Future[Reply]:
-        """Sends one request. Cancelling the future abandons the answer, not the channel.
+        """Sends one request. Cancelling the future abandons the response, not the channel.
 
         Raises ValidationError, with nothing sent, for values that the protocol cannot carry.
         """

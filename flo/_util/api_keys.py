@@ -27,7 +27,7 @@ def looks_like_key(text: str) -> bool:
 
 
 def root_key(secret: bytes) -> str:
-    """The key with all rights that follows from one of `secret_lines`."""
+    """The key with all permissions that follows from one of `secret_lines`."""
     return ROOT_PREFIX + _text(hmac.digest(secret, b"flo root key", "sha256"))
 
 

@@ -8,7 +8,7 @@ import socket
 from contextlib import suppress
 
 IDLE_S, INTERVAL_S, PROBES = 30, 10, 3
-"""After this time without data a probe is sent, then one every interval. Without an answer to so
+"""After this time without data a probe is sent, then one every interval. Without a response to so
 many of them, the connection ends."""
 DEAD_AFTER_S = IDLE_S + INTERVAL_S * PROBES
 

@@ -1,7 +1,7 @@
 """Checks the types of options against the annotations of their class.
 
 So a new option needs no check of its own. What an annotation allows is read generously: whatever
-works must go on working, such as a number of another library, or None for a switch that is off.
+works must continue working, such as a number of another library, or None for a switch that is off.
 """
 
 from collections.abc import Hashable

@@ -39,7 +39,7 @@ def steps_of(items: Iterable[wire.QueueItem]) -> list[tuple[wire.QueueItem, ...]
 
 
 def messages_of(result: Result) -> DequeueResult:
-    """Converts an answer with messages."""
+    """Converts a response with messages."""
     found = cast(wire.QueueMessages, result).messages
     return DequeueResult(
         [

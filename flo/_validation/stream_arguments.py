@@ -56,7 +56,7 @@ def steps_of(items: Iterable[wire.StreamItem]) -> list[tuple[wire.StreamItem, ..
 
 
 def records_of(records: Iterable[wire.StreamRecord]) -> list[StreamRecord]:
-    """Converts the records of an answer."""
+    """Converts the records of a response."""
     return [
         StreamRecord(
             StreamID(*record.id, record.token),
@@ -72,13 +72,13 @@ def records_of(records: Iterable[wire.StreamRecord]) -> list[StreamRecord]:
 
 
 def read_result(result: Result) -> StreamReadResult:
-    """Converts the answer to a read."""
+    """Converts the response to a read."""
     assert isinstance(result, wire.Records)
     return StreamReadResult(records_of(result.records))
 
 
 def claim_result(result: Result) -> StreamClaimResult:
-    """Converts the answer to a claim, or to a list of dead letters."""
+    """Converts the response to a claim, or to a list of dead letters."""
     assert isinstance(result, Claimed)
     found = records_of(result.records)
     if result.cursor is None:

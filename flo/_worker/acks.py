@@ -100,7 +100,7 @@ class Acknowledger:
 
 
 class QueueAcknowledger(Acknowledger):
-    """The desk of a queue."""
+    """The acknowledger of a queue."""
 
     def __init__(self, caller: Callable[[], Caller], namespace: bytes, queue: bytes) -> None:
         self._where = (namespace, queue)
@@ -127,7 +127,7 @@ class QueueAcknowledger(Acknowledger):
 
 
 class GroupAcknowledger(Acknowledger):
-    """The desk of a consumer group, for one consumer; its name may be empty."""
+    """The acknowledger of a consumer group, for one consumer; its name may be empty."""
 
     def __init__(
         self, caller: Callable[[], Caller], where: tuple[bytes, bytes, bytes], consumer: bytes

@@ -57,7 +57,7 @@ class ActionWorkerLoop:
         self._config = config
         self._actions = dict(actions)
         self._running: set[asyncio.Task[None]] = set()
-        self._room = asyncio.Semaphore(config.concurrency)
+        self._capacity = asyncio.Semaphore(config.concurrency)
         self._rotation = ActionRotation(
             client._open_caller, client.namespace, config.worker_id, list(actions)
         )
@@ -90,10 +90,10 @@ class ActionWorkerLoop:
                 await insist(partial(self._client.action.register, name, options=options))
             await insist(self._register)
             while not self._is_stopping:
-                await self._room.acquire()
+                await self._capacity.acquire()
                 task = await insist(self._take)
                 if task is None:
-                    self._room.release()
+                    self._capacity.release()
                 else:
                     self._running.add(handling := tasks.create_task(self._handle(task)))
                     handling.add_done_callback(self._handled)
@@ -142,7 +142,7 @@ class ActionWorkerLoop:
 
     def _handled(self, handling: "asyncio.Task[None]") -> None:
         self._running.discard(handling)
-        self._room.release()
+        self._capacity.release()
 
     async def _handle(self, task: TaskAssignment) -> None:
         attempt = _Attempt(self._client, self._config, task)

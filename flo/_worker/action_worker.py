@@ -113,7 +113,7 @@ class ActionWorker(BaseWorker):
         given = options_of(options, ActionRegisterOptions)
         self._actions[name] = Action(handler, replace(given, namespace=None))
 
-    def _new_crew(self) -> ActionWorkerLoop:
+    def _new_worker_loop(self) -> ActionWorkerLoop:
         if not self._actions:
             raise ValueError("the worker has no actions: add one with @worker.action(name)")
         return ActionWorkerLoop(self._client, self.config, self._actions)

@@ -23,7 +23,7 @@ class BaseWorker:
     """The base class of all workers, with the methods that start and stop them."""
 
     def __init__(self) -> None:
-        self._crew: WorkerLoopInterface | None = None
+        self._worker_loop: WorkerLoopInterface | None = None
         self._stopping = False
         self._ended = asyncio.Event()
         self._ended.set()
@@ -82,7 +82,7 @@ class BaseWorker:
             if not self._stopping:
                 await self._work()
         finally:
-            self._crew = None
+            self._worker_loop = None
             self._stopping = False
             self._ended.set()
 
@@ -100,8 +100,8 @@ class BaseWorker:
             worker.stop()
         """
         self._stopping = True
-        if self._crew is not None:
-            self._crew.stop()
+        if self._worker_loop is not None:
+            self._worker_loop.stop()
 
     async def close(self) -> None:
         """Stops the worker, and waits until `start` has returned.
@@ -118,7 +118,7 @@ class BaseWorker:
         if self._ended.is_set():
             return
         self.stop()
-        if self._crew is None or not self._crew.is_handler(asyncio.current_task()):
+        if self._worker_loop is None or not self._worker_loop.is_handler(asyncio.current_task()):
             await self._ended.wait()
 
     async def __aenter__(self) -> Self:
@@ -127,14 +127,16 @@ class BaseWorker:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def _new_crew(self) -> WorkerLoopInterface:
+    def _new_worker_loop(self) -> WorkerLoopInterface:
         raise NotImplementedError
 
     async def _work(self) -> None:
-        self._crew = self._new_crew()
-        if self._stopping:  # Another thread has called `stop` while there was no crew to tell.
+        self._worker_loop = self._new_worker_loop()
+        if (
+            self._stopping
+        ):  # Another thread has called `stop` while there was no worker loop to tell.
             return
         with Tracing(is_on=False):
-            failure = await self._crew.run()
+            failure = await self._worker_loop.run()
         if failure is not None:
             raise failure

@@ -23,14 +23,14 @@ _logger = logging.getLogger("flo")
 class ConsumedMessages:
     """Implements `LeaseHolder`.
 
-    The message in the body's hands stays leased until the body asks for the next one. A few are
+    The body's current message stays leased until the body asks for the next one. A few are
     taken ahead, as many as the body can begin soon; with a `most` of 1 there are none.
     """
 
     def __init__(
         self,
         caller: Callable[[], Caller],
-        desk: QueueAcknowledger,
+        acknowledger: QueueAcknowledger,
         dequeue: Callable[[int], Awaitable[DequeueResult]],
         *,
         most: int,
@@ -38,14 +38,14 @@ class ConsumedMessages:
     ) -> None:
         """A `lease_ms` of None is for queues without leases."""
         self._caller = caller
-        self._desk = desk
+        self._acknowledger = acknowledger
         self._dequeue = dequeue
         self._most = most
         self._loop = asyncio.get_running_loop()
-        self._leases = None if lease_ms is None else Leases(desk, lease_ms, self._on_lost)
-        self._pace = DurationEstimator()
+        self._leases = None if lease_ms is None else Leases(acknowledger, lease_ms, self._on_lost)
+        self._durations = DurationEstimator()
         self._ahead: dict[int, Message] = {}
-        self._in_hand: Message | None = None
+        self._in_flight: Message | None = None
         self._began_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._taking: asyncio.Task[None] | None = None
@@ -55,7 +55,7 @@ class ConsumedMessages:
 
     @property
     def where(self) -> tuple[bytes, ...]:
-        return self._desk.where
+        return self._acknowledger.where
 
     async def next(self) -> Message | None:
         """The next message; None once `end` was called."""
@@ -65,11 +65,11 @@ class ConsumedMessages:
                 return None
             await self._take()
         seq = next(iter(self._ahead))
-        self._in_hand = self._ahead.pop(seq)
+        self._in_flight = self._ahead.pop(seq)
         self._began_s = perf_counter()
         if self._ahead:
             self._timer = self._loop.call_later(PATIENCE_S, self._return_ahead)
-        return self._in_hand
+        return self._in_flight
 
     def end(self) -> None:
         """Ends the loop after its present message; any thread may call it."""
@@ -92,13 +92,13 @@ class ConsumedMessages:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if self._in_hand is not None:
-            self._pace.note(perf_counter() - self._began_s)
-            self.release([self._in_hand.seq])
-            self._in_hand = None
+        if self._in_flight is not None:
+            self._durations.note(perf_counter() - self._began_s)
+            self.release([self._in_flight.seq])
+            self._in_flight = None
 
     async def _take(self) -> None:
-        count = min(self._most, 1 + self._pace.ahead(1))
+        count = min(self._most, 1 + self._durations.ahead(1))
         self._taking = asyncio.create_task(self._dequeue_ahead(count))
         try:
             await self._taking

@@ -16,7 +16,7 @@ from flo.wire.messages.outcomes import Outcome
 from flo.worker_types import DeliveryContext
 
 _IN_ORDER = (Outcome.BACK, Outcome.FAILED)
-"""After these, what is behind in the lane has to wait too."""
+"""After these, what is behind in the ordering group has to wait too."""
 
 _logger = logging.getLogger("flo.worker")
 
@@ -26,14 +26,14 @@ class FetchedDelivery(NamedTuple):
 
     key: Key
     context: DeliveryContext
-    lane: int | None = None
+    group: int | None = None
 
 
 class Source(Protocol):
     """Where deliveries come from."""
 
     @property
-    def desk(self) -> Acknowledger:
+    def acknowledger(self) -> Acknowledger:
         """Where outcomes are reported."""
         ...
 
@@ -46,11 +46,11 @@ class Source(Protocol):
         """Makes it ready, again after each outage. Raises FloError."""
         ...
 
-    async def take(self, count: int, in_hand: Container[Key]) -> Sequence[FetchedDelivery]:
+    async def take(self, count: int, in_flight: Container[Key]) -> Sequence[FetchedDelivery]:
         """Waits for the first delivery; may return none. Raises FloError."""
         ...
 
-    async def leave(self, in_hand: Container[Key]) -> None:
+    async def leave(self, in_flight: Container[Key]) -> None:
         """Ends what `begin` began. Raises FloError."""
         ...
 
@@ -60,11 +60,11 @@ class Source(Protocol):
 
 
 class InFlightDelivery:
-    """A delivery in the worker's hands. Implements `DeliveryHandle`."""
+    """A delivery that the worker holds. Implements `DeliveryHandle`."""
 
-    def __init__(self, line: "Consumer", taken: FetchedDelivery) -> None:
-        self.line = line
-        self.key, self.context, self.lane = taken
+    def __init__(self, consumer: "Consumer", taken: FetchedDelivery) -> None:
+        self.consumer = consumer
+        self.key, self.context, self.group = taken
         self.taken_s = perf_counter()
         self.task: asyncio.Task[None] | None = None
         """The handler, once it was begun."""
@@ -73,8 +73,8 @@ class InFlightDelivery:
         self.is_lost = False
         """Another consumer has it."""
         self.is_asking = False
-        """The handler awaits the answer to a report, and so is told by that."""
-        self.context._grip = self
+        """The handler awaits the response to a report, and so is told by that."""
+        self.context._delivery_handle = self
 
     @property
     def is_over(self) -> bool:
@@ -85,7 +85,7 @@ class InFlightDelivery:
         if not self.is_over:
             self.is_asking = True
             try:
-                filed = await asyncio.shield(self.line.settle(self, outcome, ms))
+                filed = await asyncio.shield(self.consumer.settle(self, outcome, ms))
             finally:
                 self.is_asking = False
             if isinstance(filed, FloError):
@@ -106,62 +106,66 @@ class Consumer:
     ) -> None:
         self.name = name
         self.source = source
-        self.hands: dict[Key, InFlightDelivery] = {}
+        self.deliveries: dict[Key, InFlightDelivery] = {}
         self._begin = begin
-        self._leases = Leases(source.desk, LEASE_MS, self._on_lost)
-        self._lanes: OrderingGroups[InFlightDelivery] = OrderingGroups()
+        self._leases = Leases(source.acknowledger, LEASE_MS, self._on_lost)
+        self._ordering_groups: OrderingGroups[InFlightDelivery] = OrderingGroups()
         self._requests = 0
 
     @property
     def where(self) -> tuple[bytes, ...]:
-        return self.source.desk.where
+        return self.source.acknowledger.where
 
     async def take(self, count: int) -> None:
         """Takes up to `count` deliveries. Raises FloError."""
         self._requests += 1
         request = self._requests
-        taken = await self.source.take(count, self.hands)
-        lanes: dict[int, list[Key]] = {}
-        for key, _, lane in taken:
-            if lane is not None:
-                lanes.setdefault(lane, []).append(key)
-        early = {lane for lane in lanes if not self._lanes.accepts(lane, lanes[lane], request)}
+        taken = await self.source.take(count, self.deliveries)
+        ordering_groups: dict[int, list[Key]] = {}
+        for key, _, group in taken:
+            if group is not None:
+                ordering_groups.setdefault(group, []).append(key)
+        early = {
+            group
+            for group in ordering_groups
+            if not self._ordering_groups.accepts(group, ordering_groups[group], request)
+        }
         if early:
             self._leases.post(
-                [Report(each.key, Outcome.UNSEEN) for each in taken if each.lane in early]
+                [Report(each.key, Outcome.UNSEEN) for each in taken if each.group in early]
             )
         for each in taken:
-            if each.lane not in early:
+            if each.group not in early:
                 self._receive(each)
 
     def settle(
-        self, hand: InFlightDelivery, outcome: Outcome, ms: int | None = None
+        self, delivery: InFlightDelivery, outcome: Outcome, ms: int | None = None
     ) -> asyncio.Future[Filed]:
         """Reports what becomes of a delivery; what has to wait for it goes back."""
         if outcome is Outcome.HELD:
-            filed = self._leases.post([Report(hand.key, outcome, LEASE_MS)])
-            self._leases.hold(hand.key)
+            filed = self._leases.post([Report(delivery.key, outcome, LEASE_MS)])
+            self._leases.hold(delivery.key)
             return filed
-        hand.outcome = outcome
+        delivery.outcome = outcome
         behind: list[InFlightDelivery] = []
-        if hand.lane is not None and outcome in _IN_ORDER:
-            behind = self._lanes.fail(hand.lane, hand.key)
-        return self._post([(hand, Report(hand.key, outcome, ms)), *map(_unseen, behind)])
+        if delivery.group is not None and outcome in _IN_ORDER:
+            behind = self._ordering_groups.fail(delivery.group, delivery.key)
+        return self._post([(delivery, Report(delivery.key, outcome, ms)), *map(_unseen, behind)])
 
-    def finish(self, hand: InFlightDelivery, error: Exception | None) -> None:
+    def finish(self, delivery: InFlightDelivery, error: Exception | None) -> None:
         """The handler has ended: reports the outcome, and begins what has waited for it."""
-        if hand.is_lost:
-            self._forget(hand)
-        elif hand.outcome is None:
+        if delivery.is_lost:
+            self._forget(delivery)
+        elif delivery.outcome is None:
             outcome = Outcome.DONE if error is None else Outcome.FAILED
             if isinstance(error, NonRetryableError):
                 outcome = Outcome.DEAD
-            self.settle(hand, outcome)
-        self.skip(hand)
+            self.settle(delivery, outcome)
+        self.skip(delivery)
 
-    def skip(self, hand: InFlightDelivery) -> None:
-        """Begins what is behind in the lane."""
-        following = None if hand.lane is None else self._lanes.done(hand.lane)
+    def skip(self, delivery: InFlightDelivery) -> None:
+        """Begins what is behind in the ordering group."""
+        following = None if delivery.group is None else self._ordering_groups.done(delivery.group)
         if following is not None:
             self._begin(following)
 
@@ -171,7 +175,7 @@ class Consumer:
         waiting = self._waiting()
         if patience_s is not None:
             latest_s = perf_counter() - patience_s
-            waiting = [each for each in waiting if each.lane is None and each.taken_s < latest_s]
+            waiting = [each for each in waiting if each.group is None and each.taken_s < latest_s]
         self._return(waiting)
 
     def release(self, keys: Iterable[object]) -> None:
@@ -185,20 +189,20 @@ class Consumer:
     async def leave(self, within_s: float) -> None:
         """Gives back everything, and leaves the source."""
         self._return(self._waiting())
-        for hand in [each for each in self.hands.values() if not each.is_over]:
-            self.settle(hand, Outcome.BACK)
+        for delivery in [each for each in self.deliveries.values() if not each.is_over]:
+            self.settle(delivery, Outcome.BACK)
         await self._leases.close(within_s)
         try:
             async with asyncio.timeout(within_s):
-                await self.source.leave(self.hands)
+                await self.source.leave(self.deliveries)
         except (FloError, TimeoutError) as error:
             _logger.warning("%s: could not leave the consumer group: %s", self.name, error)
 
     def _receive(self, taken: FetchedDelivery) -> None:
         key = taken.key
         if token_of(key):
-            self.source.desk.settles = True
-        known = self.hands.get(key)
+            self.source.acknowledger.settles = True
+        known = self.deliveries.get(key)
         if known is not None and not known.is_lost and known.outcome in (None, Outcome.DONE):
             # Its lease had ended, and it has come back to this worker.
             known.key = key
@@ -207,66 +211,66 @@ class Consumer:
             else:
                 self._leases.post([Report(key, Outcome.DONE)])
             return
-        hand = self.hands[key] = InFlightDelivery(self, taken)
+        delivery = self.deliveries[key] = InFlightDelivery(self, taken)
         self._leases.hold(key, at_once=not self.source.is_leased)
-        if hand.lane is None or self._lanes.add(hand.lane, hand):
-            self._begin(hand)
+        if delivery.group is None or self._ordering_groups.add(delivery.group, delivery):
+            self._begin(delivery)
 
     def _waiting(self) -> list[InFlightDelivery]:
-        return [each for each in self.hands.values() if each.task is None and not each.is_over]
+        return [each for each in self.deliveries.values() if each.task is None and not each.is_over]
 
-    def _return(self, hands: list[InFlightDelivery]) -> asyncio.Future[Filed] | None:
+    def _return(self, deliveries: list[InFlightDelivery]) -> asyncio.Future[Filed] | None:
         """Gives back what nobody has begun."""
-        return self._post([_unseen(each) for each in hands]) if hands else None
+        return self._post([_unseen(each) for each in deliveries]) if deliveries else None
 
     def _post(self, reports: list[tuple[InFlightDelivery, Report]]) -> asyncio.Future[Filed]:
-        for hand, report in reports:
-            hand.outcome = report.outcome
+        for delivery, report in reports:
+            delivery.outcome = report.outcome
         filed = self._leases.post([report for _, report in reports])
-        filed.add_done_callback(partial(self._on_filed, [hand for hand, _ in reports]))
+        filed.add_done_callback(partial(self._on_filed, [delivery for delivery, _ in reports]))
         return filed
 
-    def _on_filed(self, hands: list[InFlightDelivery], filed: asyncio.Future[Filed]) -> None:
-        for hand in hands:
-            self._forget(hand)
-        first = hands[0]
-        if first.lane is not None and first.outcome in _IN_ORDER:
-            self._lanes.know(first.lane, first.key, self._requests)
+    def _on_filed(self, deliveries: list[InFlightDelivery], filed: asyncio.Future[Filed]) -> None:
+        for delivery in deliveries:
+            self._forget(delivery)
+        first = deliveries[0]
+        if first.group is not None and first.outcome in _IN_ORDER:
+            self._ordering_groups.know(first.group, first.key, self._requests)
         if filed.cancelled():
             return
         result = filed.result()
         if isinstance(result, FloError):
-            for hand in hands:
+            for delivery in deliveries:
                 _logger.error(
                     "%s: %s will be redelivered, because reporting its outcome failed: %s",
                     self.name,
-                    hand,
+                    delivery,
                     result,
                 )
             return
-        for hand in hands:
-            if hand.key in result and hand.outcome is not Outcome.UNSEEN:
-                _logger.warning("%s: %s", self.name, lease_lost(hand))
+        for delivery in deliveries:
+            if delivery.key in result and delivery.outcome is not Outcome.UNSEEN:
+                _logger.warning("%s: %s", self.name, lease_lost(delivery))
 
     def _on_lost(self, key: Key) -> None:
-        hand = self.hands.get(key)
-        if hand is None or hand.is_over:
+        delivery = self.deliveries.get(key)
+        if delivery is None or delivery.is_over:
             return
-        hand.is_lost = True
-        if hand.task is None:
-            self._forget(hand)
-        elif not hand.is_asking:
-            hand.task.cancel()
+        delivery.is_lost = True
+        if delivery.task is None:
+            self._forget(delivery)
+        elif not delivery.is_asking:
+            delivery.task.cancel()
 
-    def _forget(self, hand: InFlightDelivery) -> None:
-        if self.hands.get(hand.key) is hand:
-            del self.hands[hand.key]
+    def _forget(self, delivery: InFlightDelivery) -> None:
+        if self.deliveries.get(delivery.key) is delivery:
+            del self.deliveries[delivery.key]
 
 
-def lease_lost(hand: InFlightDelivery) -> LeaseLostError:
+def lease_lost(delivery: InFlightDelivery) -> LeaseLostError:
     """The error for a delivery that another consumer has got."""
-    return LeaseLostError(f"{hand}: its lease expired, and another consumer has received it")
+    return LeaseLostError(f"{delivery}: its lease expired, and another consumer has received it")
 
 
-def _unseen(hand: InFlightDelivery) -> tuple[InFlightDelivery, Report]:
-    return hand, Report(hand.key, Outcome.UNSEEN)
+def _unseen(delivery: InFlightDelivery) -> tuple[InFlightDelivery, Report]:
+    return delivery, Report(delivery.key, Outcome.UNSEEN)

@@ -1,4 +1,4 @@
-"""Deliveries in the hands of a program: renews their leases, and reports what becomes of them."""
+"""Deliveries that a program holds: renews their leases, and reports what becomes of them."""
 
 import asyncio
 import logging
@@ -14,7 +14,7 @@ from flo.wire.messages.outcomes import Outcome
 LEASE_MS = 30_000
 """For how long workers and loops lease: after a crash, others get the work within this time."""
 _RENEWALS = 3
-"""How often a lease is renewed in its time, so that one lost answer does no harm."""
+"""How often a lease is renewed in its time, so that one lost response does no harm."""
 
 _logger = logging.getLogger("flo")
 
@@ -30,13 +30,15 @@ class _ReportBatch(NamedTuple):
 class Leases:
     """The leases of one queue or group.
 
-    One request is under way at a time, and takes everything that was reported meanwhile. It is
+    One request is in progress at a time, and takes everything that was reported meanwhile. It is
     repeated through outages: late reports count as long as nobody else has the delivery.
     `on_lost` is told of a lease that another consumer has got.
     """
 
-    def __init__(self, desk: Acknowledger, lease_ms: int, on_lost: Callable[[Key], None]) -> None:
-        self._desk = desk
+    def __init__(
+        self, acknowledger: Acknowledger, lease_ms: int, on_lost: Callable[[Key], None]
+    ) -> None:
+        self._acknowledger = acknowledger
         self._lease_ms = lease_ms
         self._on_lost = on_lost
         self._loop = asyncio.get_running_loop()
@@ -119,11 +121,11 @@ class Leases:
             self._sender = None
 
     async def _report(self, posts: list[_ReportBatch], renewals: list[Key]) -> FloError | None:
-        """Returns an error if another try may help."""
+        """Returns an error if another attempt may help."""
         reports = [report for post in posts for report in post.reports]
         reports += [Report(key, Outcome.HELD, self._lease_ms) for key in renewals]
         try:
-            lost = set(await self._desk.report(reports)) if reports else set[int]()
+            lost = set(await self._acknowledger.report(reports)) if reports else set[int]()
         except FloError as error:
             if error.retryable:
                 return error

@@ -1,4 +1,4 @@
-"""The engine of workers: takes work from its lines, and runs a handler for each piece."""
+"""The worker loop: takes work from its consumers, and runs a handler for each piece."""
 
 import asyncio
 import logging
@@ -27,7 +27,8 @@ _logger = logging.getLogger("flo.worker")
 
 
 class WorkerLimits(NamedTuple):
-    """How much a crew does at once, takes at a time, and how many seconds a handler may take."""
+    """How much a worker loop does at once, takes at a time, and how many seconds a handler may
+    take."""
 
     concurrency: int
     batch_size: int
@@ -51,7 +52,7 @@ class WorkerLoop:
         self._measures = measures
         self._kept = kept
         self._reporter = reporter
-        self._lines = [Consumer(name, source, self._begin) for name, source in sources.items()]
+        self._consumers = [Consumer(name, source, self._begin) for name, source in sources.items()]
         self._pollers: list[asyncio.Task[None]] = []
         self._tasks: asyncio.TaskGroup | None = None
         self._owner: asyncio.Task[object] | None = None
@@ -59,7 +60,7 @@ class WorkerLoop:
         self._cancelled_before = 0
         self._ready: deque[InFlightDelivery] = deque()
         self._running: dict[InFlightDelivery, float] = {}
-        self._pace = DurationEstimator()
+        self._durations = DurationEstimator()
         self._news = asyncio.Event()
         self._failure: FloError | None = None
         self._misuse: ValidationError | None = None
@@ -69,144 +70,146 @@ class WorkerLoop:
         """Returns after `stop`, when the running handlers have ended, or with a permanent error."""
         self._owner = asyncio.current_task()
         self._cancelled_before = self._owner.cancelling() if self._owner else 0
-        for line in self._lines:
-            self._kept.add(line)
+        for consumer in self._consumers:
+            self._kept.add(consumer)
         try:
             async with asyncio.TaskGroup() as self._tasks:
                 self._pollers = [
-                    self._tasks.create_task(self._poll(line), name=line.name)
-                    for line in self._lines
+                    self._tasks.create_task(self._poll(consumer), name=consumer.name)
+                    for consumer in self._consumers
                 ]
             return self._failure
         finally:
             self._tasks = None
-            for line in self._lines:
-                self._kept.discard(line)
-            await asyncio.gather(*(line.leave(LEAVE_S) for line in self._lines))
+            for consumer in self._consumers:
+                self._kept.discard(consumer)
+            await asyncio.gather(*(consumer.leave(LEAVE_S) for consumer in self._consumers))
 
     def stop(self) -> None:
         """Takes nothing more, and gives back what was not begun."""
         for poller in self._pollers:
             poller.cancel()
         self._ready.clear()
-        for line in self._lines:
-            line.unload()
+        for consumer in self._consumers:
+            consumer.unload()
 
     def is_handler(self, task: "asyncio.Task[object] | None") -> bool:
         """Whether this is the task of a running handler."""
-        return any(hand.task is task for hand in self._running)
+        return any(delivery.task is task for delivery in self._running)
 
-    async def _poll(self, line: Consumer) -> None:
+    async def _poll(self, consumer: Consumer) -> None:
         failures = 0
         has_begun = False
         while True:
             try:
                 if not has_begun:
-                    await line.source.begin()
+                    await consumer.source.begin()
                     has_begun = True
-                await line.take(await self._room(line))
+                await consumer.take(await self._capacity(consumer))
                 failures = 0
                 continue
             except FloError as error:
                 if not error.retryable:
-                    _logger.error("%s: stopped working after an error: %s", line.name, error)
+                    _logger.error("%s: stopped working after an error: %s", consumer.name, error)
                     self._failure = self._failure or error
                     break
                 has_begun = False
                 failures += 1
                 pause_s = PAUSES.pause_s(failures)
                 _logger.warning(
-                    "%s: fetch failed, retrying in %.2f s: %s", line.name, pause_s, error
+                    "%s: fetch failed, retrying in %.2f s: %s", consumer.name, pause_s, error
                 )
             await asyncio.sleep(pause_s)
         self.stop()
 
-    async def _room(self, line: Consumer) -> int:
+    async def _capacity(self, consumer: Consumer) -> int:
         """How much to take: no more than can begin soon. Waits until that is something."""
-        while (room := self._room_now(line)) < 1:
+        while (capacity := self._capacity_now(consumer)) < 1:
             self._news.clear()
             try:
                 async with asyncio.timeout(PATIENCE_S):
                     await self._news.wait()
             except TimeoutError:
-                for each in self._lines:
+                for each in self._consumers:
                     each.unload(PATIENCE_S)
-        return min(room, self._measures.batch_size)
+        return min(capacity, self._measures.batch_size)
 
-    def _room_now(self, line: Consumer) -> int:
+    def _capacity_now(self, consumer: Consumer) -> int:
         concurrency, batch_size, _ = self._measures
         ahead = 0
-        if line.source.takes_ahead:
+        if consumer.source.takes_ahead:
             began_s = next(iter(self._running.values()), None)
             so_far_s = 0.0 if began_s is None else perf_counter() - began_s
-            ahead = min(self._pace.ahead(concurrency, so_far_s), batch_size)
-        ready = sum(not hand.is_over for hand in self._ready)
-        room = concurrency + ahead - len(self._running) - ready
+            ahead = min(self._durations.ahead(concurrency, so_far_s), batch_size)
+        ready = sum(not delivery.is_over for delivery in self._ready)
+        capacity = concurrency + ahead - len(self._running) - ready
         # Of an exclusive group, more waits than runs.
-        most = 2 * concurrency + batch_size - len(line.hands)
-        share = -(-room // len(self._lines))
+        most = 2 * concurrency + batch_size - len(consumer.deliveries)
+        share = -(-capacity // len(self._consumers))
         return min(share, most)
 
-    def _begin(self, hand: InFlightDelivery) -> None:
-        self._ready.append(hand)
+    def _begin(self, delivery: InFlightDelivery) -> None:
+        self._ready.append(delivery)
         self._start_ready()
 
     def _start_ready(self) -> None:
         while self._ready and len(self._running) < self._measures.concurrency:
-            hand = self._ready.popleft()
-            if hand.is_over:
-                hand.line.skip(hand)
+            delivery = self._ready.popleft()
+            if delivery.is_over:
+                delivery.consumer.skip(delivery)
             elif self._tasks is not None:
-                self._running[hand] = perf_counter()
-                name = f"{hand.line.name} {hand.key}"
-                hand.task = self._tasks.create_task(self._handle(hand), name=name)
+                self._running[delivery] = perf_counter()
+                name = f"{delivery.consumer.name} {delivery.key}"
+                delivery.task = self._tasks.create_task(self._handle(delivery), name=name)
 
-    async def _handle(self, hand: InFlightDelivery) -> None:
-        began_s = self._running[hand]
+    async def _handle(self, delivery: InFlightDelivery) -> None:
+        began_s = self._running[delivery]
         try:
-            error = await self._run_handler(hand)
+            error = await self._run_handler(delivery)
         finally:
-            del self._running[hand]
+            del self._running[delivery]
             self._news.set()
         took_s = perf_counter() - began_s
-        self._pace.note(took_s)
-        line = hand.line
+        self._durations.note(took_s)
+        consumer = delivery.consumer
         if error is not None and error is self._misuse:
-            line.settle(hand, Outcome.UNSEEN)
+            consumer.settle(delivery, Outcome.UNSEEN)
             return
         if isinstance(error, LeaseLostError):
-            _logger.warning("%s: %s", line.name, error)
+            _logger.warning("%s: %s", consumer.name, error)
         elif error is not None:
-            _logger.error("%s: %s failed", line.name, hand, exc_info=error)
-        self._reporter.report(line.source.event(hand.key, took_s * 1000, error))
-        line.finish(hand, error)
+            _logger.error("%s: %s failed", consumer.name, delivery, exc_info=error)
+        self._reporter.report(consumer.source.event(delivery.key, took_s * 1000, error))
+        consumer.finish(delivery, error)
         self._start_ready()
 
-    async def _run_handler(self, hand: InFlightDelivery) -> Exception | None:
+    async def _run_handler(self, delivery: InFlightDelivery) -> Exception | None:
         if self._misuse is not None:
             return self._misuse
         limit_s = self._measures.limit_s
         try:
-            _, error, is_late = await run_handler(partial(self._handler, hand.context), limit_s)
+            _, error, is_late = await run_handler(partial(self._handler, delivery.context), limit_s)
         except asyncio.CancelledError as cancellation:
             # The worker ends, the lease was lost, or the program has cancelled the handler's task.
             if self._owner is None or self._owner.cancelling() > self._cancelled_before:
                 raise
-            return lease_lost(hand) if hand.is_lost else cancelled("the handler", cancellation)
+            return (
+                lease_lost(delivery) if delivery.is_lost else cancelled("the handler", cancellation)
+            )
         if isinstance(error, NotAsyncError):
-            return self._refuse_handler(hand.line)
+            return self._refuse_handler(delivery.consumer)
         if error is not None:  # An error of the program: its delivery is repeated.
             return TimeoutError(too_long(limit_s)) if is_late else error
-        return lease_lost(hand) if hand.is_lost else None
+        return lease_lost(delivery) if delivery.is_lost else None
 
-    def _refuse_handler(self, line: Consumer) -> ValidationError:
+    def _refuse_handler(self, consumer: Consumer) -> ValidationError:
         """Ends the worker: with each message it would do the work, and then fail."""
         name = getattr(self._handler, "__qualname__", repr(self._handler))
         self._misuse = ValidationError(
             f"the handler {name} is not an async function: begin it with `async def`, and call "
             "blocking code in it with `await asyncio.to_thread(...)`"
         )
-        _logger.error("%s: stopped working after an error: %s", line.name, self._misuse)
+        _logger.error("%s: stopped working after an error: %s", consumer.name, self._misuse)
         self._failure = self._failure or self._misuse
         self.stop()
         return self._misuse

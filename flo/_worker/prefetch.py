@@ -16,9 +16,9 @@ class DurationEstimator:
         mean_s = took_s if self._mean_s is None else self._mean_s
         self._mean_s = mean_s + _WEIGHT * (took_s - mean_s)
 
-    def ahead(self, hands: int, so_far_s: float = 0.0) -> int:
+    def ahead(self, deliveries: int, so_far_s: float = 0.0) -> int:
         """How many more that many hands can begin soon, if one takes at least `so_far_s`; none
         before the first is done."""
         if self._mean_s is None:
             return 0
-        return int(hands * AHEAD_S / max(self._mean_s, so_far_s, 1e-6))
+        return int(deliveries * AHEAD_S / max(self._mean_s, so_far_s, 1e-6))

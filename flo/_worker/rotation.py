@@ -15,7 +15,7 @@ OUTRANKED_S = 1.0
 _PAUSE_PER_CHECK = 20
 """The pause after a check of priorities, in multiples of its duration; at most `IDLE_S`."""
 _SHORT_TAKES_MAX = 16
-"""Large runs fill an answer before its limit, so this many short ones count as a backlog too."""
+"""Large runs fill a response before its limit, so this many short ones count as a backlog too."""
 
 _Name = TypeVar("_Name")
 

@@ -31,14 +31,14 @@ class QueueSource:
     def __init__(self, client: "FloClient", config: QueueWorkerOptions) -> None:
         self._client = client
         self._config = config
-        self.desk = client.queue._desk(config.queue, None)
+        self.acknowledger = client.queue._acknowledger(config.queue, None)
         self.takes_ahead = True
 
     async def begin(self) -> None:
         info = await self._client.queue.info(self._config.queue)
         self.takes_ahead = info.delivery is not Delivery.CONSUME
 
-    async def take(self, count: int, _in_hand: Container[Key]) -> Sequence[FetchedDelivery]:
+    async def take(self, count: int, _in_flight: Container[Key]) -> Sequence[FetchedDelivery]:
         queue, namespace = self._config.queue, self._client.namespace
         options = DequeueOptions(block_ms=self._config.block_ms, visibility_ms=LEASE_MS)
         found = await self._client.queue._take(
@@ -52,7 +52,7 @@ class QueueSource:
             for message in found.messages
         ]
 
-    async def leave(self, _in_hand: Container[Key]) -> None:
+    async def leave(self, _in_flight: Container[Key]) -> None:
         pass
 
     def event(self, key: Key, duration_ms: float, error: Exception | None) -> ClientEvent:
@@ -71,24 +71,25 @@ class StreamSource:
         self._client = client
         self._config = config
         self._place = (stream, config.group, config.consumer)
-        self.desk = client.stream._group_desk(*self._place, None)
+        self.acknowledger = client.stream._group_acknowledger(*self._place, None)
         self._is_member = False
         self._recovered_at_s = 0.0
         self._missed: deque[list[StreamID]] = deque()
-        """What was delivered to this consumer and is not in hand, in runs without such between."""
+        """What was delivered to this consumer and is not in flight, in runs without such
+        between."""
         self._idle_from: StreamID | None = None
-        """Where to go on with taking over from others."""
+        """Where to continue with taking over from others."""
 
     async def begin(self) -> None:
         await self._client.stream.group_join(*self._place)
         self._is_member = True
         self._recovered_at_s = 0.0
 
-    async def take(self, count: int, in_hand: Container[Key]) -> Sequence[FetchedDelivery]:
+    async def take(self, count: int, in_flight: Container[Key]) -> Sequence[FetchedDelivery]:
         now = asyncio.get_running_loop().time()
         if not self._recovered_at_s or now - self._recovered_at_s > RECOVER_INTERVAL_S:
             if self._config.redeliver_pending_on_reconnect:
-                self._missed = deque(await self._find_missed(in_hand))
+                self._missed = deque(await self._find_missed(in_flight))
             self._idle_from = FIRST_ID if self._config.claim_min_idle_ms else None
             self._recovered_at_s = now
         if self._missed:
@@ -103,13 +104,13 @@ class StreamSource:
         )
         return self._taken(found.records)
 
-    async def leave(self, in_hand: Container[Key]) -> None:
+    async def leave(self, in_flight: Container[Key]) -> None:
         if not self._is_member:
             return
         self._is_member = False
-        missed = [each for run in await self._find_missed(in_hand) for each in run]
+        missed = [each for run in await self._find_missed(in_flight) for each in run]
         if missed:
-            await self.desk.report([Report(each, Outcome.UNSEEN) for each in missed])
+            await self.acknowledger.report([Report(each, Outcome.UNSEEN) for each in missed])
         await self._client.stream.group_leave(*self._place)
 
     def event(self, key: Key, duration_ms: float, error: Exception | None) -> ClientEvent:
@@ -117,13 +118,13 @@ class StreamSource:
         stream, group, _ = self._place
         return RecordHandled(stream, group, key, duration_ms, error)
 
-    async def _find_missed(self, in_hand: Container[Key]) -> list[list[StreamID]]:
+    async def _find_missed(self, in_flight: Container[Key]) -> list[list[StreamID]]:
         pending = await self._client.stream.group_pending(*self._place)
-        runs = groupby((entry.id for entry in pending), in_hand.__contains__)
-        return [list(run) for is_in_hand, run in runs if not is_in_hand]
+        runs = groupby((entry.id for entry in pending), in_flight.__contains__)
+        return [list(run) for is_in_flight, run in runs if not is_in_flight]
 
     async def _claim_missed(self, count: int) -> list[FetchedDelivery]:
-        """Asks for these once more, and for nothing that is in hand."""
+        """Asks for these once more, and for nothing that is in flight."""
         run = self._missed[0]
         some = min(count, len(run))
         claimed = await self._client.stream.group_claim(*self._place, 0, run[0], some)

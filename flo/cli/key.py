@@ -72,7 +72,7 @@ def create(
     namespace = settings.flags.get("client.namespace")
 
     async def work(client: FloClient) -> int:
-        # Afterwards this client may have no rights any more.
+        # Afterwards this client may have no permissions any more.
         before = await client.keys.list()
         try:
             made = await client.keys.create(

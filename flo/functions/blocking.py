@@ -105,7 +105,7 @@ class Context:
         progress.
         """
         gateway = self._wrapped._replay.host.gateway
-        return Outbox(gateway, lambda letter: self._ask(lambda: self._wrapped._post(letter)))
+        return Outbox(gateway, lambda unsent: self._ask(lambda: self._wrapped._post(unsent)))
 
     def start(
         self,

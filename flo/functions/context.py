@@ -24,7 +24,7 @@ from flo.functions._store.gateway import UNSET_PRIORITY, name_of_target, result_
 from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.values import UNKNOWN, annotated, codec_of
 from flo.functions.app import Function, In, Out
-from flo.functions.outbox import Outbox, UnsentMessage, letter_of
+from flo.functions.outbox import Outbox, UnsentMessage, unsent_of
 from flo.functions.run import Run, message_of
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run_ids import format_id
@@ -364,7 +364,7 @@ class Context:
         to = id_of(getattr(run, "id", run))
         message = message_of(self._replay.host.gateway, to, name, value)
         verify = partial(UNKNOWN.verify, value, message.data, f"the message {name!r}")
-        self._post(letter_of(f"send {name}", message).of(to, value)._replace(verify=verify))
+        self._post(unsent_of(f"send {name}", message).of(to, value)._replace(verify=verify))
 
     async def emit(self, name: str, data: object = None) -> str:
         """Publishes an event, exactly once, when this run next saves its progress.
@@ -606,11 +606,11 @@ class Context:
         is_named = self._rules.name is not None or isinstance(code, Function)
         return mark_of_call(work, self._replay.secrets, is_named=is_named)
 
-    def _post(self, letter: UnsentMessage) -> str:
-        place = self._place(StepKind.POST, letter.name, self._mark(*letter.given))
-        if letter.verify is not None:
-            steps.admit(self._replay, place, letter.verify)
-        return steps.remember(self._replay, place, letter.receipt.encode(), letter).decode()
+    def _post(self, unsent: UnsentMessage) -> str:
+        place = self._place(StepKind.POST, unsent.name, self._mark(*unsent.given))
+        if unsent.verify is not None:
+            steps.admit(self._replay, place, unsent.verify)
+        return steps.remember(self._replay, place, unsent.receipt.encode(), unsent).decode()
 
 
 def _function_in(code: object) -> Function[Any, Any] | None:

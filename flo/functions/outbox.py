@@ -77,7 +77,7 @@ class UnsentMessage(NamedTuple):
             await gateway.ensure(self.target, cast(RunStart, self.post))
 
 
-def letter_of(
+def unsent_of(
     name: str,
     post: Post,
     target: Target | None = None,
@@ -103,32 +103,32 @@ class UnsentMessages:
     def __init__(self, gateway: Gateway, check_open: Callable[[], None]) -> None:
         self._gateway = gateway
         self._check_open = check_open
-        self._letters: list[UnsentMessage] = []
+        self._unsent_messages: list[UnsentMessage] = []
         self._size = 0
         self.outbox = Outbox(gateway, self._add)
 
     async def posts(self) -> tuple[Post, ...]:
         """Raises NotFoundError if one would start a function that is not defined."""
-        gateway, letters = self._gateway, self._letters
-        for letter in letters:
-            await letter.prepare(gateway)
-        needs_end = any(letter.may_listen(gateway) for letter in letters)
+        gateway, unsent_messages = self._gateway, self._unsent_messages
+        for unsent in unsent_messages:
+            await unsent.prepare(gateway)
+        needs_end = any(unsent.may_listen(gateway) for unsent in unsent_messages)
         end = await gateway.events.end() if needs_end else b""
-        return tuple(letter.post_after(gateway, end) for letter in letters)
+        return tuple(unsent.post_after(gateway, end) for unsent in unsent_messages)
 
-    def _add(self, letter: UnsentMessage) -> str:
+    def _add(self, unsent: UnsentMessage) -> str:
         self._check_open()
-        if letter.verify is not None and is_strict(letter.target):
-            letter.verify()
-        count, size = len(self._letters) + 1, self._size + letter.size
+        if unsent.verify is not None and is_strict(unsent.target):
+            unsent.verify()
+        count, size = len(self._unsent_messages) + 1, self._size + unsent.size
         if count > ITEMS_MAX or size > ROOM_BYTES:
             raise ValidationError(
                 f"an outbox of {count} writes and {size} bytes: at most {ITEMS_MAX} writes and "
                 f"{ROOM_BYTES} bytes are allowed. Use several transactions"
             )
-        self._letters.append(letter)
+        self._unsent_messages.append(unsent)
         self._size = size
-        return letter.receipt
+        return unsent.receipt
 
 
 class _OutboxSection:
@@ -162,7 +162,7 @@ class KVOutbox(_OutboxSection):
             raise ValidationError(
                 "a put in an outbox returns no result, so it cannot have a condition"
             )
-        self._add(letter_of(f"kv.put {text_of(post.key)}", post).of(value))
+        self._add(unsent_of(f"kv.put {text_of(post.key)}", post).of(value))
 
     def delete(self, key: str | bytes, *, namespace: str | None = None) -> None:
         """Deletes a key when the outbox is committed.
@@ -172,7 +172,7 @@ class KVOutbox(_OutboxSection):
             namespace: Overrides the client's namespace.
         """
         post = KvDelete(*self._place(key, "key", namespace))
-        self._add(letter_of(f"kv.delete {text_of(post.key)}", post))
+        self._add(unsent_of(f"kv.delete {text_of(post.key)}", post))
 
     def incr(self, key: str | bytes, options: KVIncrOptions | None = None) -> None:
         """Adds to a counter when the outbox is committed. Any other value is left unchanged.
@@ -183,7 +183,7 @@ class KVOutbox(_OutboxSection):
         """
         options = options_of(options, KVIncrOptions)
         post = KvIncr(*self._place(key, "key", options.namespace), delta_of(options.delta))
-        self._add(letter_of(f"kv.incr {text_of(post.key)}", post).of(options.delta))
+        self._add(unsent_of(f"kv.incr {text_of(post.key)}", post).of(options.delta))
 
 
 class QueueOutbox(_OutboxSection):
@@ -201,7 +201,7 @@ class QueueOutbox(_OutboxSection):
         item = QueueItem(payload, options.priority, options.delay_ms, options.dedup_key)
         namespace, name = self._place(queue, "queue", options.namespace)
         post = QueueEnqueue(namespace, name, *_queue_items.item_of(item))
-        self._add(letter_of(f"queue.enqueue {queue}", post).of(payload))
+        self._add(unsent_of(f"queue.enqueue {queue}", post).of(payload))
 
 
 class StreamOutbox(_OutboxSection):
@@ -225,7 +225,7 @@ class StreamOutbox(_OutboxSection):
             _stream_forms.partition_of(options.partition),
             encode_text(key, "partition_key") if isinstance(key, str) else key,
         )
-        self._add(letter_of(f"stream.append {stream}", post).of(payload))
+        self._add(unsent_of(f"stream.append {stream}", post).of(payload))
 
 
 class Outbox(_OutboxSection):
@@ -283,6 +283,6 @@ class Outbox(_OutboxSection):
         )
         name = f"start {post.function.decode()}"
         inherits = priority is UNSET_PRIORITY
-        letter = letter_of(name, post, function, format_id(post.run), inherits=inherits)
+        unsent = unsent_of(name, post, function, format_id(post.run), inherits=inherits)
         verify = partial(verify_input, function, value, post.input)
-        return self._add(letter.of(value, key)._replace(verify=verify))
+        return self._add(unsent.of(value, key)._replace(verify=verify))

@@ -106,7 +106,7 @@ class FunctionWorker(BaseWorker):
         ):
             await super()._work()
 
-    def _new_crew(self) -> WorkerLoopInterface:
+    def _new_worker_loop(self) -> WorkerLoopInterface:
         # Imported late: most programs only start runs.
         from flo.functions._runtime.host import Host
         from flo.functions._runtime.loop import WorkerLoop

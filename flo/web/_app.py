@@ -139,7 +139,7 @@ class App:
         await send({"type": "http.response.body", "body": body})
 
     def refusal(self, scope: Message) -> Answer | None:
-        """The answer to a request that its head alone rules out; for a server that would read the
+        """The response to a request that its head alone rules out; for a server that would read the
         whole body before it calls the application."""
         headers = _joined(scope["headers"])
         try:
@@ -274,7 +274,7 @@ def _read_url(request: Request, route: Route, names: list[bytes], query: bytes) 
 
 
 def _namespace_of(route: Route, request: Request) -> bytes | None:
-    """Where the request needs its right; None stands for all namespaces."""
+    """Where the request needs its permission; None stands for all namespaces."""
     if not route.has_namespace:
         return None
     if route.in_database:
@@ -334,7 +334,7 @@ async def _handled(route: Route, request: Request) -> Document | Answer | Events
 async def _while_connected(work: Coroutine[None, None, _T], receive: Receive) -> _T:
     """Returns the result of `work`; cancels it and raises _GoneError if the client hangs up.
 
-    The work runs in the request's own task, so nothing lies between its result and the answer.
+    The work runs in the request's own task, so nothing lies between its result and the response.
     """
 
     async def watch() -> None:

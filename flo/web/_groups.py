@@ -85,7 +85,7 @@ def _page(found: StreamClaimResult) -> Document:
 async def _pending(
     request: Request, after: StreamID, limit: int
 ) -> tuple[list[Document], str | None]:
-    """Pending records after an id, and the id to go on after."""
+    """Pending records after an id, and the id to continue after."""
     namespace, name = request.client.stream._place(request.names[0], None)
     head = (Kind.PENDING.value, namespace, name, group_name(request.names[1], "group"))
     place: Place | None = (*head, (after.timestamp_ms, after.sequence))

@@ -113,7 +113,7 @@ async def list_keys(request: Request) -> Document:
 async def _first_entries(
     client: FloClient, names: Sequence[str], *, stale: bool
 ) -> list[MGetEntry]:
-    """Reads a few at a time, since each value may have the size of a whole answer."""
+    """Reads a few at a time, since each value may have the size of a whole response."""
     entries: list[MGetEntry] = []
     room, count = VALUES_BYTES, 1
     while len(entries) < len(names) and room > 0:

@@ -4,7 +4,7 @@ from flo.web._answers import ProblemError
 
 
 class InFlightLimiter:
-    """Counts the requests under way."""
+    """Counts the requests in progress."""
 
     def __init__(self, most: int, address_most: int) -> None:
         self._most, self._address_most = most, address_most

@@ -51,7 +51,7 @@ class HttpCaller(Protocol):
         ...
 
     def rights(self) -> tuple[str | None, int, dict[bytes, int]]:
-        """The name of the key, its right in all namespaces, and higher ones in single ones."""
+        """The name of the key, its permission in all namespaces, and higher ones in single ones."""
         ...
 
     def audit(self, action: str, name: bytes) -> None:

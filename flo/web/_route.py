@@ -25,7 +25,7 @@ from flo.wire.messages.access import ADMIN, READ, WRITE
 
 ANY_KEY = 0
 NO_KEY = -1
-"""In place of a right."""
+"""In place of a permission."""
 
 NAMESPACE = Field(
     "namespace", Name(NAMESPACE_BYTES_MAX, least=0), "The namespace to use. Default: `default`."

@@ -1,4 +1,4 @@
-"""Short forms for the JSON Schemas of answers."""
+"""Short forms for the JSON Schemas of responses."""
 
 from flo.web._inputs import Schema
 

@@ -200,7 +200,7 @@ class ClientConnection:
             self._buffer.keep(joined, at, needed=0)
 
     def _read(self, header: tuple[int, ...], data: bytes) -> Answer:
-        """Decodes the answer in a frame with valid length and checksum."""
+        """Decodes the response in a frame with valid length and checksum."""
         _, _, request_id, _, version, status, flags, padding, table = header
         if table != (TABLE_HASH if version == 2 else 0):
             raise unreadable(

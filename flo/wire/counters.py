@@ -7,7 +7,7 @@ import re
 COUNTER_BYTES = 8
 """A signed integer, little endian."""
 COUNTER_MARK = 1 << 63
-"""In a detailed answer, the version of a counter has this bit."""
+"""In a detailed response, the version of a counter has this bit."""
 
 _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 """Bytes that no text has. Every counter from 0 to 10^17 has one, and small negative ones are no

@@ -123,7 +123,7 @@ def _decode_briefly(codec: Codec[Any, Any], payload: Payload, value_bytes_max: i
 
 
 def briefly(codec: Codec[Any, Any]) -> Codec[Any, Any]:
-    """Ends a wait before the client gives up, or it would lose what the late answer delivers."""
+    """Ends a wait before the client gives up, or it would lose what the late response delivers."""
     return codec._replace(decode_request=partial(_decode_briefly, codec))
 
 

@@ -19,7 +19,7 @@ ROUTING_KEY_BYTES_MAX: Final = 4096
 VALUE_BYTES_MAX_DEFAULT: Final = 1 << 20
 # Limit of the v2 table: with the longest names, this is exactly a frame of 256 KiB.
 V2_VALUE_BYTES_MAX: Final = 253_817
-# For answers with messages or records, without the header. These clients read much longer answers
+# For responses with messages or records, without the header. These clients read much longer answers
 # than the requests that they send: this holds the largest value with its names and headers.
 V2_ANSWER_BYTES_MAX: Final = VALUE_BYTES_MAX_DEFAULT + (64 << 10)
 V2_DOCUMENT_BYTES_MAX: Final = 252_819
@@ -139,7 +139,7 @@ def check_name(field: str, name: bytes) -> bytes:
 
 
 def cut_text(text: bytes, bytes_max: int = TEXT_BYTES_MAX) -> bytes:
-    """The beginning of a text as valid UTF-8: official SDKs lose an answer with anything else."""
+    """The beginning of a text as valid UTF-8: official SDKs lose a response with anything else."""
     valid = text[: bytes_max + 3].decode(errors="replace").encode()
     return valid[:bytes_max].decode(errors="ignore").encode()
 

@@ -87,7 +87,8 @@ class StepKind(IntEnum):
     CALL = 3
     """The end of its child ends it."""
     TRY = 4
-    """A failed try of a step, with the error as output; open during the pause before the next."""
+    """A failed attempt of a step, with the error as output; open during the pause before the
+    next."""
     VALUE = 5
     """Something that a replay must see again, such as the time, or the winner of a race."""
     POST = 6
@@ -166,4 +167,4 @@ class Define(IntEnum):
     REPLACE = 0
     IF_ABSENT = 1
     DELETE = 2
-    """No run can be started any more. Existing ones go on."""
+    """No run can be started any more. Existing ones continue."""

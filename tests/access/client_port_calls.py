@@ -87,7 +87,7 @@ def runs(call):
     for end in ("", "/result", "/history"):
         call(f"GET /v1/runs/{{run}}{end}")
     call("POST /v1/runs/{run}/steps/{step}/patch", {})
-    # Only a blocked run has a step to accept, but this answer comes from reading the run.
+    # Only a blocked run has a step to accept, but this response comes from reading the run.
     refused = call.http.request(*call._target("POST /v1/runs/{run}/steps/{step}/accept"))
     assert "the run is not blocked on step" in refused.text
     call("POST /v1/runs/{run}/retry")

@@ -1,4 +1,4 @@
-"""Nodes in the test's own event loop, whose keys are managed without a door."""
+"""Nodes in the test's own event loop, whose keys are managed without a protocol handler."""
 
 from contextlib import asynccontextmanager
 
@@ -30,7 +30,7 @@ class Nodes(EmbeddedNodes):
         return self.nodes[node]._core.router.admission.gate
 
     async def ask(self, body, node=1):
-        """The answer to a request with all rights."""
+        """The response to a request with all permissions."""
         context = CallContext()
         return await self.nodes[node]._connector.ask(body, context)
 

@@ -21,7 +21,7 @@ from tests.unit.client.fake_node import FakeCluster, Lose, Park
 
 
 def answering_auth(*answers, then=None):
-    """A script for a fake node; the last answer stays."""
+    """A script for a fake node; the last response stays."""
     left = list(answers)
 
     def script(request):

@@ -160,21 +160,23 @@ async def test_a_copy_refuses_until_it_has_the_keys_and_never_holds_up_its_node(
     with ours, theirs:
         to_engine, access = Outbox(ours), SimpleNamespace(gate=gate, holds=[])
         sender, copy = KeySender(access, to_engine), KeyCopy(Outbox(theirs))
-        inboxes = {Inbox(theirs): lambda letter: copy.receive(letter["keys"])}
+        inboxes = {Inbox(theirs): lambda message: copy.receive(message["keys"])}
         inboxes[Inbox(ours)] = sender.receive
 
         def denial(key, host="192.0.2.1", **more):
             given = {"is_encrypted": False, **more}
-            visit = GateAuthenticator(copy.gate).enter(
+            caller_context = GateAuthenticator(copy.gate).enter(
                 (host, 1), ("192.0.2.2", 2), lambda: None, **given
             )
-            found = (key and visit.present(key)) or visit.refuse(READ, b"a", "this")
+            found = (key and caller_context.present(key)) or caller_context.refuse(
+                READ, b"a", "this"
+            )
             return found and found.code
 
         def is_confirmed():
             for inbox, receive in inboxes.items():
-                for letter in inbox.read():
-                    receive(letter)
+                for message in inbox.read():
+                    receive(message)
             return access.holds[0](gate.table.version)
 
         assert denial(b"") == denial(b"1") == "unavailable"

@@ -1,4 +1,4 @@
-"""The gate alone: who has which rights, and who is ended when the keys change."""
+"""The gate alone: who has which permissions, and who is ended when the keys change."""
 
 import logging
 
@@ -130,15 +130,15 @@ def test_trusted_networks_add_up_and_hold_for_flos_protocol_alone():
     networks = trusted_networks_of("10.1.0.0/16 write shop, 10.0.0.0/8 read, fd00::/8 admin")
     gate = closed(key("a", READ, b"mail"), networks=networks)
 
-    def rights(door, host):
-        caller = gate.enter(door, Origin(host))
+    def rights(protocol, host):
+        caller = gate.enter(protocol, Origin(host))
         return highest(caller, b"shop"), highest(caller, b"mail")
 
     assert rights("flo", "10.1.2.3") == rights("flo", "::ffff:10.1.2.3") == (WRITE, READ)
     assert rights("flo", "10.2.0.1") == (READ, READ)
     assert rights("flo", "fd00::1") == (ADMIN, ADMIN)
     assert rights("flo", "11.0.0.1") == rights("flo", "") == (0, 0)
-    assert {rights(door, "10.1.2.3") for door in ("resp", "http", "websocket")} == {(0, 0)}
+    assert {rights(protocol, "10.1.2.3") for protocol in ("resp", "http", "websocket")} == {(0, 0)}
     with_key = gate.enter("flo", FAR)
     with_key.present(b"a")
     assert highest(with_key, b"shop") == 0

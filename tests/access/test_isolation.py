@@ -110,7 +110,7 @@ async def test_a_counted_session_serves_keys_of_one_namespace_only_until_the_lev
     assert not counted & HIDDEN_ID
     assert reason(await a.ask(put, CallContext(counted, 1, 9))) is Reason.SESSION_UNKNOWN
     await everywhere.do(put, CallContext(counted, 1, 1))
-    monkeypatch.setattr(router._confinement, "_level", lambda: 9)
+    monkeypatch.setattr(router._permission_filter, "_level", lambda: 9)
     await a.do(put, CallContext(counted, 2, 2))
 
 

@@ -1,4 +1,4 @@
-"""Keys at the door of Redis clients."""
+"""Keys at the protocol handler of Redis clients."""
 
 import asyncio
 import math

@@ -84,7 +84,9 @@ async def test_all_four_protocols_speak_tls(tmp_path, new_loop):
             assert {each.protocol for each in node.gateway.connections()} >= {"flo", "websocket"}
         assert web.close_code == 1000
         assert all(
-            each.origin.is_encrypted for each in node.nodes.gate()._callers if each.door == "flo"
+            each.origin.is_encrypted
+            for each in node.nodes.gate()._callers
+            if each.protocol == "flo"
         )
 
 
@@ -246,8 +248,8 @@ async def test_unfinished_handshakes_are_limited(tmp_path, new_loop, caplog):
 @on_both_loops
 async def test_handshakes_take_turns_with_other_work(tmp_path, new_loop):
     async with served(tmp_path) as node:
-        intake, now = node.gateway.intake, iter(range(1 << 40))
-        intake._clock = lambda: next(now)  # Each pass is over at once, so all must queue.
+        scheduler, now = node.gateway.scheduler, iter(range(1 << 40))
+        scheduler._clock = lambda: next(now)  # Each pass is over at once, so all must queue.
         assert await asyncio.gather(*(node.serial() for _ in range(5))) == [node.files.serial] * 5
         assert await answer_to(node.port, resp("QUIT"), ssl=node.context) == b"+OK\r\n"
         assert next(now) > 20

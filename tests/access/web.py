@@ -1,4 +1,4 @@
-"""HTTP requests with keys, for the tests of the HTTP door and of WebSockets."""
+"""HTTP requests with keys, for the tests of the HTTP protocol handler and of WebSockets."""
 
 import asyncio
 

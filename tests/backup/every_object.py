@@ -23,7 +23,7 @@ RELEASE = runpy.run_path(str(HERE / "0.8.0" / "write.py"))
 SHOP, TICKING, SPARE = "shop", "ticking", "spare"
 PARTITIONS = 8
 LATE = range(-8, 0)
-"""Orders of which there is only an event, which is still a post at the cut."""
+"""Orders of which there is only an event, which is still a post at the restore point."""
 APPROVAL = """
 kind: Workflow
 name: approval
@@ -100,11 +100,11 @@ async def working(client, app):
 
 
 class _Strike:
-    """Refuses the postman's commands with certain codes."""
+    """Refuses the outbox relay's commands with certain codes."""
 
-    def __init__(self, postman, codes):
-        self._writer, self._codes = postman._writer, codes
-        postman._writer = self
+    def __init__(self, outbox_relay, codes):
+        self._writer, self._codes = outbox_relay._writer, codes
+        outbox_relay._writer = self
 
     def write(self, partition, code, args, context, done):
         if code in self._codes:
@@ -116,7 +116,7 @@ async def back_up_under_load(folder):
     source, refused = Source(folder / "backup"), set()
     async with running(folder, 3, partition_count=PARTITIONS) as nodes:
         for node in nodes.nodes.values():
-            _Strike(node._core._parts.postman, refused)
+            _Strike(node._core._parts.outbox_relay, refused)
         source.endpoints = ",".join(nodes.endpoint(node) for node in nodes.nodes)
         async with FloClient(source.endpoints) as client:
             await RELEASE["write"](client)

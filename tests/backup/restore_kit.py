@@ -38,7 +38,7 @@ def refusal(*arguments, exit_code=1):
 
 
 async def back_up(nodes, directory):
-    """Returns the time of the cut."""
+    """Returns the time of the restore point."""
     with NamedTemporaryFile() as secret:
         secret.write(SECRET)
         secret.flush()

@@ -45,7 +45,7 @@ def made(tmp_path_factory):
 
 @pytest.fixture
 def backups(made, tmp_path):
-    """A set with one cut, and one with three."""
+    """A set with one restore point, and one with three."""
     return shutil.copytree(made / "backups", tmp_path / "backups")
 
 
@@ -254,7 +254,7 @@ def test_no_flipped_bit_of_an_entry_ends_in_a_traceback(backups):
 
 
 async def test_replay_finds_a_follower_whose_state_differs_from_its_leaders(tmp_path, monkeypatch):
-    # Earlier releases stored a cut without restoring it.
+    # Earlier releases stored a restore point without restoring it.
     monkeypatch.setattr("flo.cli.backup.commands.has_server", lambda: False)
     async with cluster_of(tmp_path, 3, partition_count=1) as cluster:
         await cluster.put({"early": IN_SNAPSHOT})

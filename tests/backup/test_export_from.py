@@ -27,7 +27,7 @@ class Made(NamedTuple):
     first: object
     last: object
     live: list
-    """What the cluster itself has exported between the last write and the last cut."""
+    """What the cluster itself has exported between the last write and the last restore point."""
 
 
 async def at(nodes, *arguments):

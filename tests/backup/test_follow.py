@@ -52,7 +52,7 @@ def _shape(backups):
 
 @asynccontextmanager
 async def _running(follower):
-    """Yields a function that waits for a cut which has all that was written before."""
+    """Yields a function that waits for a restore point which has all that was written before."""
     task = asyncio.create_task(follower.run())
 
     async def next_cut():
@@ -163,7 +163,7 @@ async def test_a_gap_in_the_log_or_a_damaged_set_begins_a_new_one(node, backups)
 @pytest.mark.parametrize("writes", [pytest.param(0, marks=pytest.mark.long), 30])
 async def test_another_log_never_continues_a_set(node, backups, writes, monkeypatch):
     """As that of nodes started on old copies of their disks. Not even the set whose snapshots wait
-    for their first cut goes on."""
+    for their first restore point continues."""
     monkeypatch.setattr(Source, "directories", ())
     for number in range(10):
         await node.put({"former": b"%d" % number})

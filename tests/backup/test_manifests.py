@@ -149,7 +149,7 @@ _SETS = st.lists(
     min_size=1,
     max_size=6,
 )
-"""For each set, how wrong its clock was, and the time before each cut."""
+"""For each set, how wrong its clock was, and the time before each restore point."""
 
 
 def _fill(directory, sets):

@@ -132,7 +132,7 @@ async def test_follow_goes_on_in_its_set_while_a_disk_is_lost_and_replicas_leave
         async def shrink(_):
             await change(cluster, changes.configure, zones={}, replication=1)
 
-        # The cut is made, and the replicas that the backup would ask first are deleted.
+        # The restore point is made, and the replicas that the backup would ask first are deleted.
         deleting = once(
             lambda asked: isinstance(asked, LogRead) and asked.first < asked.last, shrink
         )

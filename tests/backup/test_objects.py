@@ -37,14 +37,14 @@ def source(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def cut(source):
-    """The objects of the cut."""
+    """The objects of the restore point."""
     exported = flo("export", "--from", source.backup)
     assert exported.exit_code == 0, exported.output
     return objects_in(exported.stdout)
 
 
 class ClockOfCut:
-    """Begins at the cut, however long ago that is."""
+    """Begins at the restore point, however long ago that is."""
 
     monotonic = staticmethod(time.monotonic)
 
@@ -264,7 +264,8 @@ async def _payloads(client, queue):
 
 
 async def _check_transactions(client, source, cut):
-    """Each order in the cut is there with what it has posted, once. Returns their numbers."""
+    """Each order in the restore point is there with what it has posted, once. Returns their
+    numbers."""
     keys = [each.get("key", "") for each in cut if each["namespace"] == SHOP]
     orders = sorted(int(key[6:]) for key in keys if key.startswith("order:"))
     assert source.acknowledged <= set(orders)

@@ -43,7 +43,7 @@ def test_what_single_puts_cost_is_what_they_must_cost() -> None:
     """One entry each, which all three nodes sync: to the leader, to the followers, and back."""
     found = measure(WORKLOADS["put"], 1)
     assert (found["rounds"], found["entries"], found["syncs"]) == (3_000, 1_000, 3_000)
-    # An entry to each follower and its answer; heartbeats come on top.
+    # An entry to each follower and its response; heartbeats come on top.
     assert 4_000 <= found["messages"] < 4_500
     assert found["log_bytes"] > 3_000 * len(PAYLOAD)
     assert found["puts"] >= 3_000

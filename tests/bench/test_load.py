@@ -13,7 +13,7 @@ from flo.wire.connection import Request, ServerConnection
 from flo.wire.messages.core import Body, KvGet, KvMget, KvPut, KvScan
 from flo.wire.routing import partition_of
 
-GROUND = RequestParameters(partitions=4, keys=1_000, value_bytes=50)
+PARAMETERS = RequestParameters(partitions=4, keys=1_000, value_bytes=50)
 
 
 def requests_of(workload: Workload) -> list[tuple[int, Body]]:
@@ -26,7 +26,7 @@ def requests_of(workload: Workload) -> list[tuple[int, Body]]:
 
 
 def test_mixed_reads_four_times_as_often_as_it_writes() -> None:
-    requests = requests_of(mixed(GROUND))
+    requests = requests_of(mixed(PARAMETERS))
     reads = [body for _, body in requests if isinstance(body, KvGet)]
     writes = [body for _, body in requests if isinstance(body, KvPut)]
     assert len(reads) + len(writes) == len(requests)
@@ -35,7 +35,7 @@ def test_mixed_reads_four_times_as_often_as_it_writes() -> None:
 
 
 def test_mixed_goes_where_its_keys_are() -> None:
-    for partition, body in requests_of(mixed(GROUND))[::500]:
+    for partition, body in requests_of(mixed(PARAMETERS))[::500]:
         assert isinstance(body, KvGet | KvPut)
         assert partition_of(body.namespace, body.key, 4) == partition
 
@@ -49,14 +49,14 @@ def test_few_keys_are_wanted_often() -> None:
 
 
 def test_reads_of_several_keys_ask_several_partitions() -> None:
-    for _, body in requests_of(mgets(GROUND)):
+    for _, body in requests_of(mgets(PARAMETERS)):
         assert isinstance(body, KvMget)
         assert len(body.keys) == 16
         assert len({partition_of(body.namespace, key, 4) for key in body.keys}) > 1
 
 
 def test_a_scan_finds_a_page_of_keys() -> None:
-    bodies = [body for _, body in requests_of(scans(GROUND))]
+    bodies = [body for _, body in requests_of(scans(PARAMETERS))]
     prefixes = {body.prefix for body in bodies if isinstance(body, KvScan)}
     assert len(prefixes) == len(bodies) == 10
     assert b"key-0000000004" in prefixes

@@ -46,7 +46,7 @@ class Calls:
             await each.aclose()
 
     async def insist(self, call: Callable[[], Awaitable[Any]]) -> Any:
-        """Repeats until there is an answer. Raises an error that no outage explains."""
+        """Repeats until there is a response. Raises an error that no outage explains."""
         deadline = time.monotonic() + PATIENCE_S
         while True:
             try:
@@ -84,7 +84,7 @@ class Tally:
         self.is_closing = False
 
     def create(self, client: IronflowClient) -> None:
-        """May be repeated, and an earlier try may take effect late."""
+        """May be repeated, and an earlier attempt may take effect late."""
         try:
             client.kv_buckets({"name": _NAME})
         except IronflowError as error:
@@ -116,7 +116,7 @@ class Tally:
             await asyncio.sleep(self._calls.rng.uniform(0, 2 * _PAUSE_S))
 
     async def _raise_from(self, writer: str, count: int) -> Swap:
-        """Each try names the revision that it has read, so at most one takes effect."""
+        """Each attempt names the revision that it has read, so at most one takes effect."""
         is_open = False
         while True:
             counts, revision = await self._calls.rest(self.read)

@@ -276,7 +276,7 @@ class Sourcing(SdkLoad):
         }
 
     def _hits(self) -> dict[str, int]:
-        """How often a fault or a competitor met each kind of work while it was under way."""
+        """How often a fault or a competitor met each kind of work while it was in progress."""
 
         def under_faults(spans: Sequence[Sequence[float]]) -> int:
             faults = [since for _, since, _ in self.scene.rounds.spans]

@@ -139,7 +139,7 @@ class Readers:
         self.readings: list[Reading] = []
         self.queries: list[Query] = []
         self.rebuilds: list[tuple[str, float, float]] = []
-        """Each was under way between these moments."""
+        """Each was in progress between these moments."""
 
     async def create_table(self) -> None:
         given = v1.CreateSQLProjectionRequest(

@@ -142,7 +142,7 @@ class Traffic(Clerk):
         await self._resume(run)
 
     async def _resume(self, run: str) -> None:
-        """A try without an answer may have resumed it, and a late one may pause it again."""
+        """An attempt without a response may have resumed it, and a late one may pause it again."""
         deadline = time.monotonic() + PATIENCE_S
         while (status := (await self._run(run))["status"]) not in ENDS:
             assert time.monotonic() < deadline, f"the resumed run {run} is {status}"

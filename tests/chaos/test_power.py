@@ -179,7 +179,7 @@ def test_thousands_of_files_leave_nothing_behind(tmp_path, disk, execute):
 
 
 def test_a_record_that_is_cut_short_hides_no_later_one(tmp_path, disk, execute):
-    """An engine is killed while its node goes on."""
+    """An engine is killed while its node continues."""
     execute("write('a', 0, b'o' * 4096); sync_directory(); write('a', 0, b'o', sync=False)")
     journal = tmp_path / "data.power/journal"
     journal.write_bytes(journal.read_bytes()[:-4000])

@@ -51,7 +51,7 @@ KINDS = {
     _UPGRADE + _message(b"x" * MIB)[:-1]: 3,
     _UPGRADE + _message(frame_of(1, KvGet(b"default", b"large"))) * 20: 1,
 }
-"""What is sent, and how often among the others. No answer is read."""
+"""What is sent, and how often among the others. No response is read."""
 
 
 def data_bytes(pid):

@@ -98,7 +98,7 @@ async def test_a_wrong_request_is_told_why(node):
             assert await client.rest() == b""
     assert await node.client().kv.get("a") is None
     await until(lambda: not gateway_of(node).connection_count)
-    assert gateway_of(node).intake.held_bytes == 0
+    assert gateway_of(node).scheduler.held_bytes == 0
 
 
 async def test_http_never_turns_into_another_protocol(node):
@@ -179,12 +179,12 @@ async def test_large_bodies_take_turns_within_their_budget(tmp_path):
             return (await client.ask(f"PUT /v1/kv/{number}", b"x" * (MIB // 2))).status
 
     async with one_node(tmp_path, limits=Limits(requests_bytes_max=MIB // 4)) as node:
-        intake, held = gateway_of(node).intake, []
+        scheduler, held = gateway_of(node).scheduler, []
         puts = asyncio.gather(*map(put, range(20)))
-        await until(lambda: held.append(intake.held_bytes) or puts.done())
+        await until(lambda: held.append(scheduler.held_bytes) or puts.done())
         assert set(puts.result()) == {200}
         assert MIB // 4 < max(held) < 3 * MIB
-        assert intake.held_bytes == 0
+        assert scheduler.held_bytes == 0
 
 
 @pytest.mark.parametrize("more", [b"", request("GET /health")])

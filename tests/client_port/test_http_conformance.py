@@ -62,7 +62,7 @@ class Connection:
 
 
 class Server:
-    """`path` is that of a new key. `value_in` finds its value in the body of an answer."""
+    """`path` is that of a new key. `value_in` finds its value in the body of a response."""
 
     def __init__(self, port, prefix, value_in, stack):
         self.port, self.value_in, self._stack = port, value_in, stack

@@ -1,6 +1,6 @@
 """Replays what the Go SDK's programs for workflows and actions have sent.
 
-The recording has no definitions. These ones fit the steps, inputs and outputs in its answers.
+The recording has no definitions. These ones fit the steps, inputs and outputs in its responses.
 """
 
 import json
@@ -72,7 +72,7 @@ _AGAIN = (Status.OVERLOADED, Status.UNAVAILABLE, Status.GENERIC_ERROR)
 
 
 def recorded_calls():
-    """Code, payload, status and answer, in the order of the answers."""
+    """Code, payload, status and answer, in the order of the responses."""
     requests = {}
     for row in map(json.loads, (VECTORS / "go_workflows.jsonl").read_text().splitlines()):
         place = (row["connection"], row.get("id"))
@@ -107,7 +107,7 @@ class Replay:
         """The recorded ids of runs, and the cluster's."""
 
     def call(self, code, payload, status, data):
-        """Makes a call, and compares its answer. It polls for a status, as the program did."""
+        """Makes a call, and compares its response. It polls for a status, as the program did."""
         for recorded, ours in self.ids.items():
             value = payload.value.replace(b16(recorded), b16(ours))
             key = ours if payload.key == recorded else payload.key
@@ -135,7 +135,7 @@ class Replay:
         return _exchange(self._port(), encode_request(1, 1, OP_OF_REQUEST[type(body)], body, None))
 
     def _started(self, payload):
-        """Finds out whether a start without an answer has taken effect."""
+        """Finds out whether a start without a response has taken effect."""
         request, deadline = WorkflowListRuns(payload.namespace, payload.key), _deadline()
         while (answer := self._ask(request))[0] != Status.OK:
             assert time.monotonic() < deadline, answer

@@ -23,7 +23,7 @@ FAULTS: dict[str, dict[Package, object]] = {
     },
     "a_node_hangs": {
         "official": [True, "dropped"],
-        # A late answer is recognised by its number, so the connection need not go.
+        # A late response is recognised by its number, so the connection need not go.
         "ours": [True, "connected"],
     },
     "the_other_nodes_go_on_when_one_is_killed": {"official": ["2"], "ours": ["2"]},

@@ -1,4 +1,4 @@
-"""Unmodified Sentinel clients go on after kill -9 of the node that they use."""
+"""Unmodified Sentinel clients continue after kill -9 of the node that they use."""
 
 import pytest
 

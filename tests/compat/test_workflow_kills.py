@@ -13,7 +13,7 @@ LONG = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
 class Killer(ThreadPoolExecutor):
-    """Kills the nodes in turn. Each one starts again while the test goes on."""
+    """Kills the nodes in turn. Each one starts again while the test continues."""
 
     def __init__(self, cluster, order):
         super().__init__(1)

@@ -1,4 +1,4 @@
-"""Counts up in several partitions until its input ends, and checks every answer."""
+"""Counts up in several partitions until its input ends, and checks every response."""
 
 import asyncio
 import os

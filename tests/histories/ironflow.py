@@ -74,7 +74,7 @@ class Swap(NamedTuple):
     writer: str
     total: int
     revision: int | None
-    """None if the answer was lost, and a read has shown that it took effect."""
+    """None if the response was lost, and a read has shown that it took effect."""
 
 
 def other(mode: str) -> str:

@@ -38,7 +38,7 @@ class Append(NamedTuple):
     told: Entry
     """Its sequence is 0 if an outage kept the node from looking it up after the commit."""
     expected: Sequence[int]
-    """The versions that its last try, and those without an answer, have expected."""
+    """The versions that its last attempt, and those without a response, have expected."""
 
 
 class Reading(NamedTuple):

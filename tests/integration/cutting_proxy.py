@@ -30,7 +30,7 @@ class CuttingProxy:
         self.port = port
         self.cuts = 0
         self.lost_answer_bytes = 0
-        """Of answers that a node sent and no client got."""
+        """Of responses that a node sent and no client got."""
         self._node_port = node_port
         self._rng = rng
         self._links: set[_Link] = set()

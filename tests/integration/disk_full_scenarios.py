@@ -24,7 +24,7 @@ from tests.integration.small_disks import (
 
 
 async def log_fills(cluster: SmallDiskCluster) -> None:
-    """A node alone: no room for the next segment of the log."""
+    """A node alone: no capacity for the next segment of the log."""
     disk = cluster.put_on_small_disk(1, "wal", "48m")
     disk.fill()
     async with client_of(cluster) as client:
@@ -41,7 +41,7 @@ async def log_fills(cluster: SmallDiskCluster) -> None:
 
 
 async def state_fills(cluster: SmallDiskCluster) -> None:
-    """A node alone: a commit to LMDB finds no space. Reads go on."""
+    """A node alone: a commit to LMDB finds no space. Reads continue."""
     disk = cluster.put_on_small_disk(1, "state", "24m")
     async with client_of(cluster) as client:
         ledger = Ledger(client)
@@ -93,7 +93,7 @@ async def making_a_snapshot_fills(cluster: SmallDiskCluster) -> None:
 
 
 async def one_of_three_is_full(cluster: SmallDiskCluster) -> None:
-    """All data of one node: the others go on, and lead."""
+    """All data of one node: the others continue, and lead."""
     disk = cluster.put_on_small_disk(1, "", "96m")
     await cluster.led()
     disk.fill()
@@ -124,7 +124,7 @@ async def one_of_three_is_full(cluster: SmallDiskCluster) -> None:
 
 
 async def receiving_a_snapshot_fills(cluster: SmallDiskCluster) -> None:
-    """A follower that was away long has no space for the leader's snapshot."""
+    """A follower that was unreachable long has no space for the leader's snapshot."""
     async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
         ledger = Ledger(client)
         cluster.stop(3)

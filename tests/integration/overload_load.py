@@ -1,4 +1,4 @@
-"""Clients that send at a fixed rate whatever comes back, and keep account of every answer.
+"""Clients that send at a fixed rate whatever comes back, and keep account of every response.
 
 Frames are made before, and answers are only cut at their headers, so that one process can offer
 many times what three nodes can serve.
@@ -60,7 +60,7 @@ class Tally:
     refused: Counter[tuple[int, int, bytes]] = field(
         default_factory=Counter[tuple[int, int, bytes]]
     )
-    """By revision, status and content of the answer."""
+    """By revision, status and content of the response."""
     ended_by_node: int = 0
     """Connections."""
 
@@ -87,9 +87,9 @@ class Tally:
 
 
 class OpenConnection(asyncio.Protocol):
-    """Sends its frame again and again, `per_second` times, without waiting for answers.
+    """Sends its frame again and again, `per_second` times, without waiting for responses.
 
-    With a `window` it sends once so many, and then one for each answer.
+    With a `window` it sends once so many, and then one for each response.
     """
 
     def __init__(
@@ -176,7 +176,7 @@ class OpenConnection(asyncio.Protocol):
 
 
 class OpenLoad:
-    """Connections that send together for a while; then all answers are waited for."""
+    """Connections that send together for a while; then all responses are waited for."""
 
     def __init__(self) -> None:
         self.connections: list[OpenConnection] = []
@@ -191,7 +191,7 @@ class OpenLoad:
         return connection
 
     async def run(self, seconds: float, *, until_refused: float = 0.0) -> None:
-        """Sends for so long, then no more. If nothing was refused by then, it goes on up to
+        """Sends for so long, then no more. If nothing was refused by then, it continues up to
         `until_refused` seconds, and doubles the rate with each."""
         loop = asyncio.get_running_loop()
         begun = before = loop.time()

@@ -1,4 +1,4 @@
-"""Flows whose consumers speak other protocols than Flo's client, and go on at the next node when
+"""Flows whose consumers speak other protocols than Flo's client, and continue at the next node when
 theirs stops. `nodes` are the addresses of the client ports, or of Ironflow's API."""
 
 import asyncio
@@ -103,7 +103,7 @@ async def through_redis(nodes, flow):
 
 
 async def send_json(node, line, **body):
-    """Returns the answer, or None if the node cannot serve."""
+    """Returns the response, or None if the node cannot serve."""
     async with raw(node) as connection:
         answer = await connection.ask(line, json.dumps(body).encode(), _JSON)
     return answer if answer.status < 500 else None

@@ -23,7 +23,7 @@ from flo import (
     ValidationError,
     ValueTooLargeError,
 )
-from flo._worker import action_loop as _action_crew
+from flo._worker import action_loop as _action_loop
 from tests.integration.kit import eventually
 
 
@@ -92,7 +92,7 @@ async def test_auto_touch_notices_that_the_run_has_ended(client: FloClient) -> N
 async def test_a_drained_worker_finishes_and_leaves(
     client: FloClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_action_crew, "HEARTBEAT_S", 0.1)
+    monkeypatch.setattr(_action_loop, "HEARTBEAT_S", 0.1)
     worker = client.new_action_worker(worker_id="w")
 
     async def is_listed() -> bool:

@@ -24,7 +24,7 @@ KEYS = 3_000
 
 @pytest.fixture(scope="module")
 def flo_cluster() -> Iterator[EmbeddedCluster]:
-    """Ends with this file, unlike that of the plugin, which would go on in this process."""
+    """Ends with this file, unlike that of the plugin, which would continue in this process."""
     with EmbeddedCluster() as cluster:
         yield cluster
 
@@ -49,7 +49,7 @@ async def test_a_node_stops_and_the_export_goes_on(flo_cluster: EmbeddedCluster)
                 await asyncio.to_thread(flo_cluster.stop_node, node)
                 await asyncio.to_thread(flo_cluster.start_node, node)
         assert found == whole
-        # Renamed, it goes beside the first while a node is away.
+        # Renamed, it goes beside the first while a node is unreachable.
         renamed = [{**each, "namespace": "moved"} for each in whole]
         work = asyncio.create_task(client.import_objects(renamed, source="moved"))
         await asyncio.to_thread(flo_cluster.stop_node, 2)

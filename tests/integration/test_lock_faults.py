@@ -217,7 +217,7 @@ async def test_tokens_protect_when_a_clock_jumps(tmp_path: Path) -> None:
         assert not await first.release()
         assert await second.release()
 
-        # Locks go on while the time goes at half speed: also this one ends, and is taken.
+        # Locks continue while the time goes at half speed: also this one ends, and is taken.
         clock.ahead_ms = 0
         await client.kv.put("lock:report", "a dead holder", PutOptions(ttl_ms=500))
         async with client.lock("report", "3s", wait="20s") as lock:

@@ -60,7 +60,7 @@ class Book:
             self.acknowledged += 1
 
     async def check(self, endpoints: str) -> None:
-        """Each counter is the number of its answers, which are all different."""
+        """Each counter is the number of its responses, which are all different."""
         async with FloClient(endpoints, timeout_ms=TIMEOUT_MS) as client:
             counted = await _read(client, self.counters)
             kept = await _read(client, self.documents)

@@ -43,7 +43,7 @@ LARGE_BYTES_PER_S = 400 * MIB
 
 
 async def capacity_of(cluster: LocalCluster) -> float:
-    """Increments per second while clients wait for answers."""
+    """Increments per second while clients wait for responses."""
     async with OpenLoad() as load:
         for number, port in enumerate(cluster.client_ports.values()):
             for each in range(4):
@@ -81,7 +81,7 @@ async def check_counters(
 async def served_all_the_while(
     cluster: LocalCluster, work: Callable[[], Coroutine[None, None, None]]
 ) -> None:
-    """A client of ours gets through, while `work` goes on and at once after it."""
+    """A client of ours gets through, while `work` continues and at once after it."""
     async with FloClient(cluster.endpoints, timeout_ms=60_000) as flo:
         done = asyncio.create_task(work())
         number = 0
@@ -199,7 +199,7 @@ async def requests_that_do_not_end(cluster: LocalCluster) -> None:
                 connection.send(frame[:-1], 0)
 
             async def offer() -> None:
-                """Large values of others get through, between those that hold the room."""
+                """Large values of others get through, between those that hold the capacity."""
                 async with OpenLoad() as others:
                     for port in ports:
                         await others.connect(

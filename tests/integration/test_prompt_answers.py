@@ -1,4 +1,4 @@
-"""The answers of a turn do not wait for another pass of the event loop."""
+"""The responses of a turn do not wait for another pass of the event loop."""
 
 from pathlib import Path
 

@@ -19,7 +19,7 @@ from tests.integration.kit import check_replicas_agree
 
 _DEFAULT_NAMESPACE = b"default"
 _PATIENT_MS, _HASTY_MS = 30_000, 50
-"""Time-outs of clients. The hasty one is often left without an answer while nobody leads."""
+"""Time-outs of clients. The hasty one is often left without a response while nobody leads."""
 
 
 async def kill_leader(cluster: LocalCluster, account: Account, load: Traffic) -> None:

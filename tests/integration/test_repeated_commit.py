@@ -1,4 +1,4 @@
-"""A program repeats a commit whose answer it has missed, also after a leap of the clock."""
+"""A program repeats a commit whose response it has missed, also after a leap of the clock."""
 
 import asyncio
 

@@ -127,14 +127,14 @@ async def test_clients_that_wait_for_memory_all_get_their_turn(connect):
 
 @pytest.mark.parametrize("limits", [Limits(requests_bytes_max=1 << 20)])
 async def test_transactions_beyond_the_budget_are_read_one_at_a_time(node, connect):
-    intake, held = node._core._gateway.intake, []
+    scheduler, held = node._core._gateway.scheduler, []
     talks = [await connect() for _ in range(12)]
     for talk in talks:
         talk.writer.write(encoded("MULTI", *[["SET", "k", bytes(10_000)]] * 100, "EXEC"))
     expected = b"+OK\r\n" + b"+QUEUED\r\n" * 100 + b"*100\r\n" + b"+OK\r\n" * 100
     reading = asyncio.gather(*[talk.reader.readexactly(len(expected)) for talk in talks])
     while not reading.done():
-        held.append(intake.held_bytes)
+        held.append(scheduler.held_bytes)
         await asyncio.sleep(0)
     assert await reading == [expected] * 12
     assert max(held) < 4 << 20

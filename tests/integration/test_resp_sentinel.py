@@ -47,7 +47,7 @@ async def test_the_nodes_name_the_leader_unless_it_stops_drains_or_is_alone(tmp_
             assert await listener("SUBSCRIBE +switch-master") == [
                 [b"subscribe", b"+switch-master", 1]
             ]
-            nodes.running[first]._core.monitor.begin_stop()  # It goes on leading.
+            nodes.running[first]._core.monitor.begin_stop()  # It continues leading.
             second = await until_all_name(nodes, lambda: others)
             await nodes.ask(MembersChange(DRAIN, second), second)
             await until_all_name(nodes, lambda: others - {second})

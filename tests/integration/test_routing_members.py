@@ -19,7 +19,7 @@ KEYS = [b"key %d" % number for number in range(6)]
 
 
 async def call(port: int, body: wire.Body, context: wire.CallContext | None = None) -> wire.Result:
-    """One try at one node; returns a refusal too."""
+    """One attempt at one node; returns a refusal too."""
     codec = ClientConnection()
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     try:
@@ -41,7 +41,7 @@ async def redis_incr(port: int, key: bytes) -> bytes:
 
 
 async def use(port: int, done: asyncio.Event) -> None:
-    """Every answer is the right one, at the first try."""
+    """Every response is the right one, at the first attempt."""
     count = 0
     while not done.is_set():
         count += 1

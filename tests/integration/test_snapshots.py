@@ -1,4 +1,5 @@
-"""Real nodes with a small log: it stays bounded, and who was away too long gets a snapshot."""
+"""Real nodes with a small log: it stays bounded, and who was unreachable too long gets a
+snapshot."""
 
 import logging
 from pathlib import Path

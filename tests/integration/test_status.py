@@ -19,7 +19,7 @@ Document: TypeAlias = dict[str, list[dict[str, object]]]
 
 
 async def status(endpoint: str, *options: str) -> tuple[int, Document]:
-    """What the command prints and ends with, while the nodes go on in this loop."""
+    """What the command prints and ends with, while the nodes continue in this loop."""
     command = ["--host", endpoint, "--format", "json", "cluster", "status", *options]
     ran = await asyncio.to_thread(CliRunner().invoke, main, command)
     return ran.exit_code, cast("Document", json.loads(ran.stdout))

@@ -64,7 +64,7 @@ async def test_a_take_outlasts_a_new_cluster_with_more_partitions(tmp_path):
 
 
 async def test_the_next_take_leaves_the_result_of_a_cancelled_one(tmp_path):
-    """The forwarding node loses the leader's answer, and needs it again for the release."""
+    """The forwarding node loses the leader's response, and needs it again for the release."""
     async with cluster_of(tmp_path, 2) as nodes:
         await nodes.start(1, 2)
         await nodes.ready()

@@ -1,4 +1,4 @@
-"""A disk that loses writes while the node goes on, as thin-provisioned volumes do."""
+"""A disk that loses writes while the node continues, as thin-provisioned volumes do."""
 
 import os
 import shutil

@@ -1,4 +1,5 @@
-"""What a blocked take has leased reaches a consumer, although a node stops or an answer is lost."""
+"""What a blocked take has leased reaches a consumer, although a node stops or a response is
+lost."""
 
 import asyncio
 import socket
@@ -128,7 +129,7 @@ def reset(connection):
 
 
 async def leave_in_a_take(pair, sent, add):
-    """The leader's answer reaches the other node only when that waits for it, or has stopped."""
+    """The leader's response reaches the other node only when that waits for it, or has stopped."""
     leader, forwarder = pair
     async with raw(forwarder.endpoint) as gone:
         await add()

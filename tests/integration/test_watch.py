@@ -17,7 +17,7 @@ _CHANGES_REMEMBERED = 16
 
 
 class Follower:
-    """Keeps what it is told, and now and then goes on with another watch."""
+    """Keeps what it is told, and now and then continues with another watch."""
 
     def __init__(self, client: FloClient, prefix: str, rng: Random) -> None:
         self.known: dict[str, bytes] = {}

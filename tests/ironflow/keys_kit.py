@@ -59,7 +59,7 @@ class Closed:
         self.change(wire.KeyRemove(name_of(key).encode()))
 
     def change(self, body):
-        """On a stalled host the first answer may come before the engine has confirmed."""
+        """On a stalled host the first response may come before the engine has confirmed."""
         until_sync(lambda: self.ask(body) == wire.KeysChanged(True))
 
     def http(self, key=None, env=None):

@@ -23,7 +23,7 @@ from cluster.engine.ironflow.http.connect import frame
 from cluster.util.clock import SystemClock
 from flo.wire.messages.access import ADMIN, READ
 from tests.access.certificates import Authority
-from tests.ironflow.door import PATIENCE_S, SUBSCRIBE, SYNC, Door, keys, opened
+from tests.ironflow.server_kit import PATIENCE_S, SUBSCRIBE, SYNC, Door, keys, opened
 from tests.support.waiting import until
 
 BOTH_WAYS = "/ironflow.v1.WorkerService/Connect"
@@ -49,7 +49,7 @@ class TwoWayDoor(Door):
 
 
 class Client:
-    """It gives no room for more of an answer by itself."""
+    """It gives no capacity for more of a response by itself."""
 
     def __init__(self, reader, writer):
         self.h2, self.writer, self._reader = H2Connection(), writer, reader

@@ -1,4 +1,4 @@
-"""Scans, subscriptions and SQL projections go on while replicas move.
+"""Scans, subscriptions and SQL projections continue while replicas move.
 
 They are used at nodes 1 and 2. Two of the three replicas of each partition are deleted, and copied
 again; then a new node replaces node 3.
@@ -39,7 +39,7 @@ class Moving:
         self._directory = directory
 
     def rounds(self):
-        """Yields False while a move goes on, and True once after each."""
+        """Yields False while a move continues, and True once after each."""
         for replication in (1, 3):
             ask(self.ports[1], MembersChange(SET, replication=replication))
             yield from self._until_held(replication)

@@ -223,7 +223,7 @@ def test_a_save_that_lands_before_the_next_stream_ends_the_lease(http):
     runner = Plain(http)
     runner.emit(1, 2)
     runner.acquire()
-    for _ in range(2):  # Without a save the lease goes on.
+    for _ in range(2):  # Without a save the lease continues.
         with runner.stream() as events:
             one = next(events)
     runner.save(one, {"seen": [1]})

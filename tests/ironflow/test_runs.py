@@ -208,6 +208,6 @@ async def test_a_patch_opens_no_wait_twice_and_may_end_one(sdk, http):
             ).status_code
             == 412
         ):
-            pass  # The door holds the run for a moment.
+            pass  # The API server holds the run for a moment.
         assert await sdk.output(run) == ["new", 5]
     assert [each["attempt"] for each in await sdk.steps(run)] == [1, 1]

@@ -67,7 +67,7 @@ def test_a_store_is_kept_through_a_restart_unless_it_does_not_fit(tmp_path):
     with started(data) as http:
         add(http, "a")
         assert rows(http) == {"a": 2, "not rebuilt": 0}
-    # As after a restore: the same projection, and a log that goes on differently.
+    # As after a restore: the same projection, and a log that continues differently.
     shutil.copy(path, *files_in(earlier))
     with started(earlier) as http:
         add(http, "b")

@@ -54,7 +54,7 @@ def test_one_connection_carries_several_subscriptions(line, http, rpc, url, env)
             "data": {"id": 7},
             "eventId": placed,
         }
-        stranger.subscribe("none")  # Its answer is the first frame.
+        stranger.subscribe("none")  # Its response is the first frame.
     emit(http, "order.eu.de.paid")
     assert line.next()["subscriptionId"] == rest
     line.send("unsubscribe", subscriptionId=one)

@@ -1,4 +1,4 @@
-"""An answer leaves in one write, so that the death of an engine cannot cut off its body alone."""
+"""A response leaves in one write, so that the death of an engine cannot cut off its body alone."""
 
 import asyncio
 from unittest.mock import Mock, call

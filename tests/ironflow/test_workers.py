@@ -60,7 +60,7 @@ async def test_a_worker_is_listed_keeps_to_its_seats_and_drains(sdk, client, end
         gate.set()
         await draining
     assert [(await sdk.run(each))["status"] for each in runs].count("completed") == 2
-    # What the door had taken for the first worker goes to the next.
+    # What the API server had taken for the first worker goes to the next.
     async with sdk.worker(*served, max_concurrent_jobs=2):
         for run in runs:
             await sdk.until(run, "completed")
@@ -93,7 +93,7 @@ def test_an_unknown_worker_is_told_to_register(http):
 def test_a_poll_without_a_wait_gets_what_is_ready(http, poller):
     (run,) = call(http, "Trigger", event="go")["runIds"]
     call(http, "GetRun", id=run)
-    for _ in range(20):  # On a stalled machine the answer may come before the take's.
+    for _ in range(20):  # On a stalled machine the response may come before the take's.
         if (answer := http.get(f"{poller.path}/jobs?available=5")).status_code == 200:
             break
     assert len(answer.json()["jobs"]) == 2
@@ -126,7 +126,7 @@ def test_a_silent_worker_loses_its_job_and_the_next_gets_its_steps(http, poller,
 
 @pytest.mark.parametrize("seed", range(3))
 def test_reports_that_are_repeated_and_overlap_store_each_step_once(http, poller, seed):
-    """The SDK sends steps again, and more of them, when it has had no answer."""
+    """The SDK sends steps again, and more of them, when it has had no response."""
     call(http, "RegisterFunction", id="child")
     chance, job = random.Random(seed), poller.job()
     steps, offset = [done(job, f"s{number}", number) for number in range(24)], 0

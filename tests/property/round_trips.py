@@ -1,4 +1,4 @@
-"""Encodes requests and answers, and decodes them again."""
+"""Encodes requests and responses, and decodes them again."""
 
 from flo.wire import (
     OP_OF_REQUEST,

@@ -38,7 +38,7 @@ class Leader(Bench):
         self.rise(founds=True)
 
     def step(self):
-        """Makes and applies an entry; returns the answers."""
+        """Makes and applies an entry; returns the responses."""
         rng = self.rng
         self._at_ms += rng.pick(0, 0, 0, 1, 5) if rng.randrange(40) else rng.pick(31_000, 700_000)
         commands = [self._in_session(rng.command()) for _ in range(rng.randrange(7))]

@@ -1,4 +1,4 @@
-"""Whatever happens to the cluster, a call gets one answer, and "did not run" is always true."""
+"""Whatever happens to the cluster, a call gets one response, and "did not run" is always true."""
 
 from typing import TYPE_CHECKING, cast
 
@@ -28,7 +28,7 @@ OPEN_SESSION, PUT = 0xF001, 0x100
 
 
 class Caller:
-    """One call as its client sees it, and what became of its tries."""
+    """One call as its client sees it, and what became of its attempts."""
 
     def __init__(self, mark: bytes) -> None:
         self.mark = mark

@@ -412,7 +412,7 @@ class QueuesAgainstModel(BatchMachine):
         for got, want in zip(results, expected, strict=True):
             assert _comparable(got) == _shortened(want)
             if got[1:2] in ((b"leased",), (b"consumed",)):
-                # An answer leaves out what has gone since.
+                # A response leaves out what has gone since.
                 wanted = cast("tuple[Answered, ...]", want[1])
                 assert set(self.bench.messages(got)) <= {message[:5] for message in wanted}
 

@@ -61,7 +61,7 @@ class Leader:
             return read(View(txn, stamp_ms, None), args)
 
     def serve(self, calls):
-        """Applies writes as one entry, and makes their answers."""
+        """Applies writes as one entry, and makes their responses."""
         results = self.run(*[(operation.code, *NO_SESSION, *args) for operation, args in calls])
         for (operation, _), result in zip(calls, results, strict=True):
             if result[0] == 0:

@@ -1,4 +1,4 @@
-"""The answers of a session do not depend on when it was reloaded from the store."""
+"""The responses of a session do not depend on when it was reloaded from the store."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ entries = st.lists(st.lists(commands, max_size=5), max_size=10)
 def run(
     sessions: Sessions, store: MemoryStore, index: int, entry: list[tuple[int, int, Result]]
 ) -> list[Result | None]:
-    """The answers; None for what has run."""
+    """The responses; None for what has run."""
     with store.write() as txn:
         sessions.begin(txn, index, 1)
         if index == 1:

@@ -309,11 +309,11 @@ class StateMachineAgainstModel(BatchMachine):
         for key in self.model.written:
             assert self.bench.history(key) == self.model.history(key)
         with self.bench.read() as txn:
-            graves = sum(1 for _ in txn.scan(Table.GRAVES, b""))
+            tombstones = sum(1 for _ in txn.scan(Table.GRAVES, b""))
             kept = sum(1 for _ in txn.scan(Table.HISTORY, b""))
-        assert graves == len(self.model.died_ms)
+        assert tombstones == len(self.model.died_ms)
         earlier = sum(max(0, len(each) - 1) for each in self.model.written.values())
-        assert kept == graves + earlier
+        assert kept == tombstones + earlier
 
     @invariant()
     def the_expiry_index_is_exactly_the_keys_with_a_time(self) -> None:

@@ -86,7 +86,7 @@ def test_a_server_never_raises_and_holds_one_frame_at_most(data: bytes, size: in
 
 
 OWN_CALL = CallContext(deadline_ms=1000)
-# What the client waits for an answer to, numbered from 1.
+# What the client waits for a response to, numbered from 1.
 CALLS: tuple[tuple[Body, int, CallContext | None], ...] = (
     (KvGet(b"default", b"k"), 1, None),
     (KvMget(b"default", (b"a", b"b", b"c")), 2, None),

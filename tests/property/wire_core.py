@@ -58,7 +58,7 @@ PLACES: st.SearchStrategy[Place] = st.one_of(
 )
 OPTIONAL_U64 = st.none() | U64
 ROUTING_KEYS = st.none() | st.binary(max_size=255)
-# The key of a transaction, where an option would have no room for it.
+# The key of a transaction, where an option would have no capacity for it.
 LONG_ROUTING_KEYS = st.binary(min_size=1, max_size=300) | st.just(b"r" * 4096)
 TTLS = st.integers(1, 18_446_744_073_709)
 WAITS = st.integers(0, 300_000)

@@ -80,7 +80,7 @@ _PARTITION_KEYS = st.none() | st.binary(max_size=255)
 _LIMITS = st.integers(1, 1000)
 _WAITS = st.integers(0, 300_000)
 _AGES = st.integers(1, 18_446_744_073)
-# Of an append's answer and a record, whose time is signed; those of a request are not.
+# Of an append's response and a record, whose time is signed; those of a request are not.
 _TIMES = st.integers(0, (1 << 63) - 1)
 _IDS = st.builds(StreamId, _U64, _U64)
 _RECORD_IDS = st.builds(StreamId, _TIMES, _U64)
@@ -159,7 +159,7 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
 
 _RECORD_FIELDS = (_RECORD_IDS, _BLOBS, _HEADERS, _U32)
 _PLAIN = {"token": st.just(0), "lane": st.none()}
-"""What only a detailed answer says."""
+"""What only a detailed response says."""
 _RECORDS = st.lists(
     st.builds(StreamRecord, *_RECORD_FIELDS, st.integers(0, 1), _BLOBS, **_PLAIN), max_size=20
 ).map(tuple)
@@ -285,7 +285,7 @@ TRIED_V1: set[type[Body]] = {
     GroupDlqPurge,
 }
 
-# For a client that is sent nonsense: what has an answer of more than nothing.
+# For a client that is sent nonsense: what has a response of more than nothing.
 CALLS: tuple[Body, ...] = (
     StreamAppend(NS, S, (StreamItem(b"e"),)),
     StreamRead(NS, S),

@@ -99,7 +99,7 @@ class Kept:
             return list(lines)
 
     def open(self, node: int) -> NodeData:
-        """What a node opens first, without the node: nothing goes on by itself.
+        """What a node opens first, without the node: nothing continues by itself.
 
         Its machine has not been started anew, so states are believed that were not closed.
         """
@@ -135,7 +135,7 @@ def _add(digest: blake2b, row: tuple[bytes, bytes]) -> None:
 async def running(
     kept: Kept, clock: HeldClock, *, level_wait_s: float = 3600.0
 ) -> AsyncGenerator[tuple[FloClient, list[NodeCore]]]:
-    """The nodes of the cluster, which goes on at the time when it was stopped, and a client."""
+    """The nodes of the cluster, which continues at the time when it was stopped, and a client."""
     failures = []
     async with AsyncExitStack() as stack:
         ports = stack.enter_context(HeldPorts(2 * len(kept.nodes))).numbers

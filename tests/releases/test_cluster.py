@@ -1,4 +1,4 @@
-"""A cluster that an old release has stopped goes on with the present version, under load."""
+"""A cluster that an old release has stopped continues with the present version, under load."""
 
 import json
 from functools import partial
@@ -73,7 +73,7 @@ async def use_queues_and_streams(client):
 
 
 async def use_the_engine(client, told):
-    """A workflow goes on with its own version, and an event ends a wait."""
+    """A workflow continues with its own version, and an event ends a wait."""
     await client.workflow.signal("waiting", "approval", b'"now"')
     ended = await client.workflow.wait("waiting", timeout_ms=60_000)
     assert (ended["version"], json.loads(ended["output"])) == (

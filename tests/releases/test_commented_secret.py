@@ -53,7 +53,7 @@ def test_each_release_decrypts_what_the_other_encrypts_with_any_form_of_file(rel
 
 
 async def ask(cluster, node, body):
-    """The answer of this very node."""
+    """The response of this very node."""
     connector = KeyConnector(TcpConnector(), root_key_of_file(CONTENT))
     endpoint = Endpoint("127.0.0.1", cluster.client_ports[node])
     channel = await connector.connect(endpoint, lambda *_: None)

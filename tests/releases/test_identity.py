@@ -1,4 +1,4 @@
-"""Clusters of earlier releases get an identity, and their nodes and clients go on working."""
+"""Clusters of earlier releases get an identity, and their nodes and clients continue working."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Clients read from old data directories what they read then, and go on with it."""
+"""Clients read from old data directories what they read then, and continue with it."""
 
 import pytest
 

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from bench.harness.cluster_view import ask
-from cluster.levels import MEMBERS, NEWEST, PULSES, release_of
+from cluster.levels import MEMBERS, NEWEST, NODE_HEARTBEATS, release_of
 from flo import FloClient
 from flo.wire.messages.core import ClusterStatusRequest
 from tests.integration.kit import check_replicas_agree, eventually
@@ -47,7 +47,7 @@ async def test_nodes_are_upgraded_and_go_back_while_the_level_is_held(before_mem
             await cluster.change(PRESENT, traffic, 1, 3, 2)
             await eventually("the level is held", lambda: is_held(cluster))
             await cluster.change(before_members, traffic, 1)
-            assert {cluster.level_on_disk(node) for node in (1, 2, 3)} == {PULSES}
+            assert {cluster.level_on_disk(node) for node in (1, 2, 3)} == {NODE_HEARTBEATS}
             await cluster.change(PRESENT, traffic, 1)
             await cluster.flo("cluster", "upgrade", "--resume")
             await cluster.reach(NEWEST)
@@ -69,7 +69,7 @@ async def test_all_nodes_go_back_within_the_wait_and_now_ends_it(before_members,
         ):
             async with loaded(cluster) as traffic:
                 await cluster.change(release, traffic, *nodes)
-            assert await cluster.is_at(PULSES)
+            assert await cluster.is_at(NODE_HEARTBEATS)
             await check_replicas_agree(cluster)
         async with loaded(cluster) as traffic:
             said = await cluster.flo("cluster", "upgrade", "--now", through=2, exit_code=1)
@@ -90,9 +90,9 @@ async def test_either_release_raises_to_the_level_that_both_know(before_members,
     Kept(HERE / "0.10.0" / "three", cluster.directory)
     with cluster:
         async with loaded(cluster):
-            await cluster.reach(PULSES)
+            await cluster.reach(NODE_HEARTBEATS)
         await check_replicas_agree(cluster)
-        assert {cluster.level_on_disk(node) for node in (1, 2, 3)} == {PULSES}
+        assert {cluster.level_on_disk(node) for node in (1, 2, 3)} == {NODE_HEARTBEATS}
         async with loaded(cluster) as traffic:
             await cluster.change(PRESENT, traffic, *former)
             await cluster.reach(NEWEST)
@@ -108,7 +108,7 @@ async def test_a_node_joins_when_the_last_one_is_upgraded(before_members, tmp_pa
             with pytest.raises(RuntimeError, match="node 4 did not start"):
                 await cluster.join()
             assert "upgrade node 3 to Flo 0.12.0 or newer first" in cluster.log(4)
-            assert {cluster.level_on_disk(node) for node in (1, 2, 3)} == {PULSES}
+            assert {cluster.level_on_disk(node) for node in (1, 2, 3)} == {NODE_HEARTBEATS}
             await cluster.change(PRESENT, traffic, 3)
             await cluster.restart(4, PRESENT)
             await cluster.flo("cluster", "wait")
@@ -124,7 +124,7 @@ async def test_a_lost_disk_is_replaced_when_the_last_node_is_upgraded(before_mem
             await cluster.change(PRESENT, traffic, 1)
             await cluster.restart(3, PRESENT, empty=True)
             await cluster.logged(3, "start node 2 with Flo 0.12.0 or newer")
-        assert {cluster.level_on_disk(node) for node in (1, 2)} == {PULSES}
+        assert {cluster.level_on_disk(node) for node in (1, 2)} == {NODE_HEARTBEATS}
         await cluster.restart(2, PRESENT)  # No partition has a majority meanwhile.
         async with loaded(cluster):
             await has_caught_up(cluster, 3)
@@ -145,7 +145,7 @@ async def test_the_former_release_repairs_under_leaders_of_this_one(before_membe
             await asyncio.to_thread(cluster.stop, 1)
             await traffic.more(100)
             await asyncio.to_thread(cluster.start, 1)
-            assert await cluster.is_at(PULSES)
+            assert await cluster.is_at(NODE_HEARTBEATS)
             await cluster.change(PRESENT, traffic, 3)
             await cluster.flo("cluster", "upgrade", "--now", "--wait")
             await has_caught_up(cluster, 3)
@@ -167,7 +167,7 @@ async def test_a_cluster_of_the_first_release_grows_and_loses_a_founder(
         cluster.old, cluster.level_wait_s = dict.fromkeys((1, 2, 3), before_members), 0
         for node in (1, 2, 3):
             cluster.start(node)
-        await cluster.reach(PULSES)
+        await cluster.reach(NODE_HEARTBEATS)
         cluster.level_wait_s = 3600
         async with loaded(cluster) as traffic:
             await cluster.change(PRESENT, traffic)

@@ -30,7 +30,7 @@ class Upgraded(MixedCluster):
         return [*super()._command(node), *self.options.get(node, ())]
 
     async def restart(self, node, release, *, empty=False):
-        """In a thread, so that the test's clients go on."""
+        """In a thread, so that the test's clients continue."""
         await asyncio.to_thread(self.stop, node)
         if empty:
             shutil.rmtree(self.directory / f"node-{node}")

@@ -77,7 +77,7 @@ def core_of(inbound: InboundFilter) -> Core:
 
 
 def truncate_unconditionally(patch: pytest.MonkeyPatch) -> None:
-    """Row 2: truncates as the library does, for each message whose previous entry is not the last
+    """Truncates as the library does, for each message whose previous entry is not the last
     one."""
 
     def delete(self: CoreJournal, entryFrom: int) -> None:
@@ -91,7 +91,7 @@ def truncate_unconditionally(patch: pytest.MonkeyPatch) -> None:
 
 
 def hide_nothing(patch: pytest.MonkeyPatch) -> None:
-    """Row 2: the core treats entries as verified that the message did not mention."""
+    """The core treats entries as verified that the message did not mention."""
 
     def delete(self: CoreJournal, entryFrom: int) -> None:
         pass
@@ -100,7 +100,7 @@ def hide_nothing(patch: pytest.MonkeyPatch) -> None:
 
 
 def replies_without_term(patch: pytest.MonkeyPatch) -> None:
-    """Row 3: replies of any term count."""
+    """Replies of any term count."""
 
     def about_me(self: InboundFilter, term: int) -> bool:
         return core_of(self).is_leader
@@ -109,7 +109,7 @@ def replies_without_term(patch: pytest.MonkeyPatch) -> None:
 
 
 def resets_without_cause(patch: pytest.MonkeyPatch) -> None:
-    """Row 4: a reset counts, whichever message it answers."""
+    """A reset counts, whichever message it answers."""
     take = Replication.on_reply
 
     def on_reply(self: Replication, peer: NodeId, reply: AppendReply, number: int) -> None:
@@ -120,12 +120,12 @@ def resets_without_cause(patch: pytest.MonkeyPatch) -> None:
 
 
 def promises_leave_early(patch: pytest.MonkeyPatch) -> None:
-    """Rows 5 and 35: acknowledgements and votes leave before the sync."""
+    """Acknowledgements and votes leave before the sync."""
     patch.setattr(Outbox, "send_synced", Outbox.send_early)
 
 
 def leader_counts_what_it_has_not_synced(patch: pytest.MonkeyPatch) -> None:
-    """Row 6: the leader counts its own unsynced entries."""
+    """The leader counts its own unsynced entries."""
 
     def count(self: RaftGroup) -> None:
         core = cast("Core", inner(self, "_core"))
@@ -137,7 +137,7 @@ def leader_counts_what_it_has_not_synced(patch: pytest.MonkeyPatch) -> None:
 
 
 def votes_counted_by_message(patch: pytest.MonkeyPatch) -> None:
-    """Row 14: repeated votes of one voter count."""
+    """Repeated votes of one voter count."""
 
     def on_vote_reply(self: InboundFilter, sender: NodeId, fields: list[object]) -> None:
         term = messages.decode_vote_reply(fields)[0]
@@ -147,7 +147,7 @@ def votes_counted_by_message(patch: pytest.MonkeyPatch) -> None:
 
 
 def votes_forgotten(patch: pytest.MonkeyPatch) -> None:
-    """Row 15: a restarted node knows its term, but not its vote."""
+    """A restarted node knows its term, but not its vote."""
 
     def set_term(self: CoreJournal, term: int, votedForNodeId: int | None) -> None:
         log = cast("GroupLog", inner(self, "_log"))
@@ -157,7 +157,7 @@ def votes_forgotten(patch: pytest.MonkeyPatch) -> None:
 
 
 def commit_index_goes_back(patch: pytest.MonkeyPatch) -> None:
-    """Related to row 17: a short message lowers the commit index."""
+    """A short message lowers the commit index."""
 
     def commit(self: Core, index: int) -> None:
         self.commit_index = index
@@ -166,7 +166,7 @@ def commit_index_goes_back(patch: pytest.MonkeyPatch) -> None:
 
 
 def campaign_without_asking(patch: pytest.MonkeyPatch) -> None:
-    """Row 26: candidates skip the pre-vote."""
+    """Candidates skip the pre-vote."""
 
     def campaign(self: RaftGroup, now: float) -> None:
         cast("Core", inner(self, "_core")).campaign(self.members.peers)
@@ -175,7 +175,7 @@ def campaign_without_asking(patch: pytest.MonkeyPatch) -> None:
 
 
 def old_leaders_are_not_told(patch: pytest.MonkeyPatch) -> None:
-    """Row 32: a leader of an old term is not told about the new one."""
+    """A leader of an old term is not told about the new one."""
 
     def tell(self: InboundFilter, peer: NodeId) -> None:
         pass
@@ -184,7 +184,7 @@ def old_leaders_are_not_told(patch: pytest.MonkeyPatch) -> None:
 
 
 def reads_without_confirmation(patch: pytest.MonkeyPatch) -> None:
-    """Row 25: a node that believes it is the leader answers reads."""
+    """A node that believes it is the leader answers reads."""
 
     def init(self: ReadIndex, node_id: NodeId, majority: int) -> None:
         build(self, node_id, 1)
@@ -195,7 +195,7 @@ def reads_without_confirmation(patch: pytest.MonkeyPatch) -> None:
 
 
 def read_confirmed_by_any_reply(patch: pytest.MonkeyPatch) -> None:
-    """Row 25: a reply to an earlier probe confirms a later read."""
+    """A reply to an earlier probe confirms a later read."""
     confirm = ReadIndex.confirm
 
     def any_round(self: ReadIndex, peer: NodeId, number: int) -> None:
@@ -205,7 +205,7 @@ def read_confirmed_by_any_reply(patch: pytest.MonkeyPatch) -> None:
 
 
 def reads_before_the_first_entry_of_the_term(patch: pytest.MonkeyPatch) -> None:
-    """Row 25: a new leader reads at an old commit index."""
+    """A new leader reads at an old commit index."""
 
     def can_start(self: RaftGroup) -> bool:
         return cast("ReadIndex", inner(self, "_reads")).has_waiting and self.is_leader
@@ -214,7 +214,7 @@ def reads_before_the_first_entry_of_the_term(patch: pytest.MonkeyPatch) -> None:
 
 
 def dirty_replies_to_reads(patch: pytest.MonkeyPatch) -> None:
-    """Row 25: a follower confirms reads for any leader, even one of an old term."""
+    """A follower confirms reads for any leader, even one of an old term."""
 
     def on_probe(self: InboundFilter, sender: NodeId, fields: list[object]) -> None:
         probe = messages.decode_probe(fields)
@@ -297,7 +297,7 @@ def snapshots_are_believed(patch: pytest.MonkeyPatch) -> None:
 
 
 def repeated_commands_run_again(patch: pytest.MonkeyPatch) -> None:
-    """Sessions do not store their answers."""
+    """Sessions do not store their responses."""
 
     def keep(self: Sessions, session_id: int, sequence: int, result: Result) -> None:
         pass
@@ -339,7 +339,7 @@ def late_answers_are_told_as_not_run(patch: pytest.MonkeyPatch) -> None:
 
 
 def answers_find_the_wrong_calls(patch: pytest.MonkeyPatch) -> None:
-    """Forwarded calls outlive their connection, so an answer on the next one may match a wrong
+    """Forwarded calls outlive their connection, so a response on the next one may match a wrong
     call."""
     receive = CallForwarder.receive
 

@@ -157,7 +157,7 @@ class AccountClient(Client[AccountCall]):
 
     def heard_again(self, call: AccountCall, answer: Answer) -> None:
         if call.said is None and call.outcome is Outcome.UNKNOWN:
-            # The session was lost during retries, and an earlier try now reports the result.
+            # The session was lost during retries, and an earlier attempt now reports the result.
             call.said = answer
             self.heard(call, answer)
         elif answer != call.said:

@@ -23,7 +23,7 @@ _TRIES = 12
 
 
 class Script:
-    """An `Actor` whose `program` yields requests, which go to any node. It gets each answer, or
+    """An `Actor` whose `program` yields requests, which go to any node. It gets each response, or
     None if none came in time; yielding None lets a step pass."""
 
     pace = 1.0

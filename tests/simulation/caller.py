@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 NAMESPACE = b"sim"
 _HANG_UP = 0.5
-_ASKER = ProtocolLimits()
+_PROTOCOL_LIMITS = ProtocolLimits()
 _DEADLINES_MS = (200, 600, 2_000)
 _NOT_NOW = frozenset(
     (
@@ -64,7 +64,7 @@ class Session:
 
 @dataclass(eq=False)
 class Call:
-    """One call of a client, over all its tries."""
+    """One call of a client, over all its attempts."""
 
     body: Body
     slot: Slot | None = None
@@ -105,7 +105,7 @@ class Actor(Protocol):
         ...
 
     def finish(self) -> None:
-        """After the faults: waits for all answers, and retries as needed."""
+        """After the faults: waits for all responses, and retries as needed."""
         ...
 
     def crashed(self, node_id: NodeId) -> None:
@@ -115,7 +115,7 @@ class Actor(Protocol):
 
 class Client(ABC, Generic[C]):
     """Makes one call at a time. A repeatable call is retried at any node until it is answered. For
-    others an unknown outcome stays unknown, unless a late answer arrives."""
+    others an unknown outcome stays unknown, unless a late response arrives."""
 
     accepted = _NOT_NOW
     """Refusals that are no bugs."""
@@ -174,17 +174,17 @@ class Client(ABC, Generic[C]):
         return False
 
     def heard(self, call: C, answer: Answer) -> None:
-        """Handles the first answer."""
+        """Handles the first response."""
 
     def heard_again(self, call: C, answer: Answer) -> None:
-        """Handles another answer to a call that has ended."""
+        """Handles another response to a call that has ended."""
         assert call.said in (None, answer), f"{call.body}: first {call.said}, then {answer}"
 
     def not_run(self, call: C) -> None:
         """Notes that the call had no effect; the final check relies on this."""
 
     def left(self, call: C) -> None:
-        """Called when the client gives up a call, which may have no answer yet."""
+        """Called when the client gives up a call, which may have no response yet."""
 
     # --- sessions ---
 
@@ -205,11 +205,11 @@ class Client(ABC, Generic[C]):
     # --- a call ---
 
     def choose_node(self) -> NodeId:
-        """The node for the next try."""
+        """The node for the next attempt."""
         return self.rng.choice(self.world.node_ids)
 
     def context_of(self, call: C) -> CallContext | None:
-        """The session and deadline of the next try."""
+        """The session and deadline of the next attempt."""
         return _context(call, self.rng.choice(_DEADLINES_MS) + call.wait_ms)
 
     def _try(self, call: C) -> None:
@@ -223,7 +223,7 @@ class Client(ABC, Generic[C]):
         context = self.context_of(call)
         answered = partial(self._answered, call, call.tries)
         self._hang_up = self.world.nodes[node_id].ask(
-            ClientRequest(call.body, context, _ASKER), answered
+            ClientRequest(call.body, context, _PROTOCOL_LIMITS), answered
         )
 
     def _hears_nothing(self) -> None:
@@ -243,7 +243,7 @@ class Client(ABC, Generic[C]):
             self.waits_at = 0
             self.left(call)
 
-    # --- an answer ---
+    # --- a response ---
 
     def _answered(self, call: C, number: int, answer: Answer) -> None:
         is_last_try = call is self.call and number == call.tries
@@ -288,7 +288,7 @@ class Client(ABC, Generic[C]):
         if call.tries == 1 and ran is Ran.NO:
             self._fail(call)
         else:
-            self._end(call)  # An earlier try may have run, so the outcome stays unknown.
+            self._end(call)  # An earlier attempt may have run, so the outcome stays unknown.
 
     def _fail(self, call: C) -> None:
         self._end(call)

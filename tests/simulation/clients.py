@@ -1,4 +1,4 @@
-"""Clients of keys, which record all answers."""
+"""Clients of keys, which record all responses."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class History:
         self.ended.append(replace(begun, end=self._tick(), outcome=outcome, answer=answer))
 
     def all(self) -> list[Operation]:
-        """All calls; those without an answer are unknown."""
+        """All calls; those without a response are unknown."""
         return self.ended + list(self._open.values())
 
     def _tick(self) -> int:
@@ -129,7 +129,7 @@ class Worker(Client[KeyCall]):
         begun = self._history.begin(self._name, kind, key, value=value, number=number)
         return self.give_sequence(KeyCall(_body(begun), slot, is_write=is_write, begun=[begun]))
 
-    # --- an answer ---
+    # --- a response ---
 
     def is_answer(self, call: KeyCall, refusal: Refusal) -> bool:
         if refusal.reason is Reason.NOT_FOUND:
@@ -171,7 +171,7 @@ def _body(call: Operation) -> Body:
 
 
 def _said(answer: WireAnswer) -> list[Answer]:
-    """Converts an answer to the result of each operation."""
+    """Converts a response to the result of each operation."""
     if isinstance(answer, Refusal):
         return [Answer(happened=answer.reason is Reason.NOT_FOUND)]
     if isinstance(answer, wire.Stored):

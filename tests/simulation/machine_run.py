@@ -101,7 +101,7 @@ def _record(world, machine):
     )
 
 
-def _has_room(world, count):
+def _has_capacity(world, count):
     joining = sum(each.change.action == "join" for each in world.orders)
     return len(world.document.nodes) + joining + count <= NODES_MAX
 
@@ -112,7 +112,7 @@ def _any_node(world):
 
 
 def add_member(world, node=0):
-    if not _has_room(world, 1):
+    if not _has_capacity(world, 1):
         return
     node = node or _any_node(world)
     machine = world.document.nodes[node].machine or f"of-{node}"
@@ -126,7 +126,7 @@ def add_member(world, node=0):
 
 def add_machine(world):
     machine = f"new-{world.rng.getrandbits(32)}"
-    for _ in range(2 if _has_room(world, 2) else 0):
+    for _ in range(2 if _has_capacity(world, 2) else 0):
         edit = partial(changes.join, record=_record(world, machine), member_count=2)
         world.order(Change(edit, "join"))
 

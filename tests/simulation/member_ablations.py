@@ -1,6 +1,6 @@
 """Switches off the protections of changes of members; see `ablations`.
 
-The steering asks only for steps that the rules allow, so some ablations also make it bolder.
+The reconfiguration asks only for steps that the rules allow, so some ablations also make it bolder.
 """
 
 from typing import Any
@@ -17,7 +17,7 @@ from cluster.raft.membership import Membership
 from tests.simulation.node import SimData
 
 
-def _bold_steering(patch: pytest.MonkeyPatch) -> None:
+def _unchecked_reconfiguration(patch: pytest.MonkeyPatch) -> None:
     """A replica is fit without the last configuration entry, which would have committed it."""
     patch.setattr(
         reconfiguration,
@@ -44,7 +44,7 @@ def last_change_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
         return self.accepts_proposals and self._core.commit_index >= self._core.noop_index
 
     patch.setattr(RaftGroup, "may_reconfigure", property(may))
-    _bold_steering(patch)
+    _unchecked_reconfiguration(patch)
 
 
 def voters_change_at_once(patch: pytest.MonkeyPatch) -> None:

@@ -71,7 +71,7 @@ def crash(world: MemberWorld, move: Move, rng: Random) -> Iterator[None]:
 
 
 def cut_off(world: MemberWorld, move: Move, rng: Random) -> Iterator[None]:
-    """The leader goes on alone, or with the replica that comes or goes."""
+    """The leader continues alone, or with the replica that comes or goes."""
     changed = _nodes(move.before) ^ _nodes(move.after)
     _part(world, {move.leader, *rng.choice(((), changed))}, is_noticed=False)
     yield from _keep(world, 120)

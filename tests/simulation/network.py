@@ -58,7 +58,7 @@ def unpacked_all(packed: Sequence[bytes]) -> list[list[object]]:
 
 
 def is_forwarded(packed: bytes) -> bool:
-    """Whether it is a forwarded call or its answer: the kind follows the array header."""
+    """Whether it is a forwarded call or its response: the kind follows the array header."""
     return packed[1] in FORWARD_KINDS
 
 
@@ -79,7 +79,7 @@ class NodeNetwork:
         link = self._links.get(node_id)
         return link is not None and link.up
 
-    def has_room(self, node_id: "NodeId") -> bool:
+    def has_capacity(self, node_id: "NodeId") -> bool:
         link = self._links.get(node_id)
         if link is None:
             return False

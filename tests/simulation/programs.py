@@ -1,7 +1,7 @@
 """Runs the client's and the engine's coroutines without an event loop.
 
 A `Program` is one process with a real `Gateway`. Each of its coroutines is a `Fiber`, which sends
-what the coroutine awaits to the simulated cluster, and resumes it with the answer.
+what the coroutine awaits to the simulated cluster, and resumes it with the response.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ _DIES, _HANGS = 0.0015, 0.003
 """Probabilities per step, for a program that serves."""
 _WRITES_LATE = 0.08
 _TIMES_OUT = 0.2
-"""Probability that a call ends without an answer, at each try after the second."""
+"""Probability that a call ends without a response, at each attempt after the second."""
 _HANG_S = 3.0
 
 
 class LostError(Exception):
-    """A call has no answer, and may still take effect."""
+    """A call has no response, and may still take effect."""
 
 
 class _Request(NamedTuple):

@@ -85,7 +85,7 @@ def _added(account: Account) -> list[Added]:
 
 
 def _taken(call: AccountCall, body: wire.QueueDequeue) -> list[Taken]:
-    """The messages of a dequeue, each once. The second of two answers may have fewer, as it omits
+    """The messages of a dequeue, each once. The second of two responses may have fewer, as it omits
     those acknowledged in between."""
     answers = [
         (answer.messages, end)
@@ -193,7 +193,7 @@ def _check_order(account: Account, history: Deliveries) -> None:
         got = [(each.priority, each.sequence) for each in call.said.messages]
         if got != sorted(got):
             raise Violation(f"out of order: {call.said}")
-        # The answer omits messages that were acknowledged before it.
+        # The response omits messages that were acknowledged before it.
         left_out = sum(
             len(each.places)
             for each in history.returned
@@ -210,7 +210,7 @@ def _check_order(account: Account, history: Deliveries) -> None:
 
 
 def _surely_ready(account: Account, history: Deliveries) -> list[_Message]:
-    """Messages that no client took before, including takes without an answer."""
+    """Messages that no client took before, including takes without a response."""
     first: dict[int, float] = {
         each.place[0]: each.start for each in history.taken if each.delivery == 1
     }

@@ -1,5 +1,5 @@
-"""Clients of numbered Redis databases. Like the RESP door, they send each request once, without a
-session of their own.
+"""Clients of numbered Redis databases. Like the RESP handler, they send each request once, without
+a session of their own.
 
 Each write appends a unique token to the key `journal`, and each read gets that key. So the final
 journal shows which writes were applied in which order, and what each request must have seen.

@@ -93,7 +93,7 @@ def _tokens(call: RedisCall) -> list[str]:
 def _check_losses(
     pushes: dict[str, RedisCall], pops: list[RedisCall], seen: set[str], last: RedisCall
 ) -> None:
-    """Only a pop without an answer explains a missing token, and only one."""
+    """Only a pop without a response explains a missing token, and only one."""
     stored = {token for token, push in pushes.items() if push.replies and push.end < last.start}
     silent = [_POPS[pop.commands[0]] for pop in pops if pop.outcome is Outcome.UNKNOWN]
     for keys in ("ab", "z", "s"):

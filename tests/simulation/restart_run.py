@@ -102,7 +102,7 @@ class RestartRun:
     def _start(self, node):
         self.world.restart(node.node_id)
         gateway = Gateway(node.router, _SETUP.limits, asyncio.get_running_loop())
-        gateway.intake._clock = node.clock.monotonic
+        gateway.scheduler._clock = node.clock.monotonic
         self._gateways[node], self._sockets[node] = gateway, []
 
     async def _step(self):

@@ -71,7 +71,7 @@ class Roll:
 
 
 def _replica_on(node: "SimNode", number: int) -> ReplicaId | None:
-    """An emptied founder names its founding replicas until it is told that they are lost."""
+    """An emptied founder names its bootstrap replicas until it is told that they are lost."""
     own = node.directory.replica_numbers.get(number)
     if own is None or node.damaged or (own == FOUNDING and node.directory.replaces_one):
         return None

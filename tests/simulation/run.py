@@ -259,7 +259,7 @@ class Run:
                 asked: Actor = asked, ask: Callable[[], None] = ask, answered: int = answered
             ) -> bool:
                 if not asked.is_busy and self.answered == answered:
-                    ask()  # The first try, or a retry after a refusal.
+                    ask()  # The first attempt, or a retry after a refusal.
                 return self.answered > answered
 
             self._until(is_answered, "a node does not serve after the faults stopped")

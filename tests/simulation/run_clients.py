@@ -122,7 +122,7 @@ class _Held:
 
 
 class RunWorker(Caller):
-    """Takes runs and reports. It stalls with some tasks, and goes on much later or never.
+    """Takes runs and reports. It stalls with some tasks, and continues much later or never.
 
     The first step of each report is a mark that names it, so the steps of a run show which reports
     were accepted.
@@ -173,7 +173,7 @@ class RunWorker(Caller):
         return self.made(wire.RunTouch(NAMESPACE, slot, self.name, leases, 0, release), slot)
 
     def report(self, held: _Held, then: Next) -> RunCall:
-        """Sends the next report, or again the one that has no answer."""
+        """Sends the next report, or again the one that has no response."""
         task = held.task
         if held.unanswered is None:
             token = self.ledger.new_token()

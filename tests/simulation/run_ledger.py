@@ -79,7 +79,7 @@ class RunCall(Call):
     partition: int = 0
     start: Moment = NEVER
     answers: list[tuple[Moment, Answer]] = field(default_factory=list["tuple[Moment, Answer]"])
-    """Those of all its tries."""
+    """Those of all its attempts."""
     has_not_run: bool = False
 
     @property

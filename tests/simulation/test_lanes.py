@@ -77,7 +77,7 @@ class Operator(Client[Call]):
             self._setup = None
 
     def heard_again(self, call, answer):
-        """Without a session, another try may have another answer."""
+        """Without a session, another attempt may have another response."""
 
 
 def check_announcements(crowd, until):

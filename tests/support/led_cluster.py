@@ -16,7 +16,7 @@ def led_cluster(parent: Path, *, stable: bool = False) -> Generator[LocalCluster
     With `stable` the election timeout is long, for tests that are not about failover.
 
     Unlike `EmbeddedCluster` it does not share the process with the tests, so that those which run
-    between two of its users may patch the product's classes: its nodes go on storing meanwhile.
+    between two of its users may patch the product's classes: its nodes continue storing meanwhile.
     """
     kind = StableLocalCluster if stable else LocalCluster
     with kind(nodes=3, partitions=8, parent_dir=parent, keep=True) as running:

@@ -13,7 +13,7 @@ from tests.support.file_tables import has_file
 TIERS = ("quick", "extended", "nightly")
 
 QUICK = {
-    "access": """cancelled_connect certificates cli client client_tls gate http_door http_routes
+    "access": """cancelled_connect certificates cli client client_tls gate http_keys http_routes
         isolation key_files keys one_namespace operations peer_tls plain_listen resp run_ids
         settings tls_port""",
     "backup": "damage manifests restore",
@@ -26,13 +26,13 @@ QUICK = {
         worker_contract""",
     "integration/cli": "workflows",
     "integration/engine": "loop",
-    "integration/events": "events followers lanes projections",
+    "integration/events": "events followers flow_control projections",
     "integration/functions": """blocked current_run durable history jobs
         replay sagas schedules search secrets strict_runs telemetry tracebacks""",
     "integration/jobs": "busy_partition runner transitions",
     "integration/monitor": "doctor",
     "integration/push": "checks endpoint pusher",
-    "ironflow": "buckets door entities functions runs steps topics webhooks workers",
+    "ironflow": "buckets api_server entities functions runs steps topics webhooks workers",
     "promises": "compare snippets",
     "property": "*",
     "releases": "reading",
@@ -84,10 +84,10 @@ COMPILED = {
         planned_restarts stored_founding storing unseen_deliveries""",
     "integration/cli": "workflows",
     "integration/functions": "durable",
-    "ironflow": "door workers",
+    "ironflow": "api_server workers",
     "resp": "*",
     "simulation": "short",
-    "unit": "compiled_modules founding levels placement repair",
+    "unit": "compiled_modules bootstrap_config levels placement repair",
     "unit/node": "*",
     "unit/peers": "*",
     "unit/raft": "*",

@@ -10,7 +10,7 @@ from cluster.control.admission import admit, own_identity
 from cluster.control.data_directory import DataDirectory
 from cluster.levels import FIRST, NEWEST
 from cluster.storage.sealed_files import DataDirectoryError
-from tests.unit.founding_kit import THREE
+from tests.unit.bootstrap_kit import THREE
 
 
 @pytest.fixture

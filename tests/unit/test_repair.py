@@ -18,7 +18,7 @@ from cluster.gate.grants import KeyTable
 from cluster.levels import ACCESS, MEMBERS
 from cluster.peers.identity import RefusalCode
 from cluster.storage.sealed_files import DataDirectoryError, write_sealed
-from tests.unit.founding_kit import THREE
+from tests.unit.bootstrap_kit import THREE
 
 
 def opened(path: Path, node_id: int = 1, *, repair_ms: int = 0) -> DataDirectory:
@@ -66,7 +66,7 @@ def test_a_directory_that_has_joined_never_passes_for_a_founder(
     tmp_path: Path, damage: str
 ) -> None:
     with closing(NewDirectory(tmp_path)) as new:
-        new.complete(welcome(2))
+        new.complete(join_response(2))
     path = tmp_path / "replicas.json"
     if damage == "gone":
         path.unlink()
@@ -76,7 +76,7 @@ def test_a_directory_that_has_joined_never_passes_for_a_founder(
         opened(tmp_path, 2)
 
 
-def welcome(node_id: int) -> JoinResponse:
+def join_response(node_id: int) -> JoinResponse:
     founding = found_cluster(THREE)
     return JoinResponse(node_id, founding, founding_document(founding), KeyTable(is_closed=True))
 
@@ -93,10 +93,10 @@ def test_a_join_that_is_cut_off_at_any_sync_keeps_its_incarnation(tmp_path: Path
         path, counter, asked = tmp_path / str(syncs), count(), ""
         with suppress(Crash), closing(NewDirectory(path, fsync)) as new:
             asked = new.incarnation
-            new.complete(welcome(4))
+            new.complete(join_response(4))
         if not is_founded(path):
             with closing(NewDirectory(path)) as again:
-                again.complete(welcome(4))
+                again.complete(join_response(4))
         with closing(DataDirectory(path, 4, None)) as directory:
             assert asked in ("", directory.incarnation)
             assert (directory.is_founder, directory.open_partitions) == (False, [])
@@ -127,7 +127,8 @@ def test_a_repaired_node_takes_the_place_of_the_lost_one(tmp_path: Path) -> None
 
 
 def test_a_vote_once_earned_is_not_lost_when_a_peer_is_repaired(tmp_path: Path) -> None:
-    """The repaired one may never come up: two healthy nodes of three must go on after restarts."""
+    """The repaired one may never come up: two healthy nodes of three must continue after
+    restarts."""
     judge = opened(tmp_path / "1", 1)
     for node in (2, 3):
         judge.remember_peer(node, f"{node:032x}")

@@ -1,4 +1,4 @@
-"""HTTP clients for tests. Every answer is compared with what /openapi.json says of it."""
+"""HTTP clients for tests. Every response is compared with what /openapi.json says of it."""
 
 import asyncio
 from collections.abc import Iterator
@@ -55,7 +55,8 @@ def _validator(path, method, status, kind):
 
 
 def _closed(schema):
-    """So that an answer has no field which the document lacks. The status document has its page."""
+    """So that a response has no field which the document lacks. The status document has its
+    page."""
     if not isinstance(schema, dict):
         return schema
     is_closed = "properties" in schema and "cluster_id" not in schema["properties"]

@@ -1,4 +1,4 @@
-"""Schemathesis makes requests from /openapi.json, and compares the answers with it."""
+"""Schemathesis makes requests from /openapi.json, and compares the responses with it."""
 
 import asyncio
 import subprocess
@@ -12,7 +12,7 @@ from bench.harness.local_cluster import LocalCluster
 from tests.support.processes import child_environment
 
 LEFT_OUT = (
-    "follow",  # Its answer has no end.
+    "follow",  # Its response has no end.
     "end_client",  # It would end the connection of Schemathesis.
     "create_api_key",  # These two would lock it out.
     "require_keys",

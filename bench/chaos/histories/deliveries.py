@@ -48,7 +48,7 @@ class Taken(NamedTuple):
     payload: bytes
     lease_s: float
     delivery: int = 0
-    """Which delivery of the message it is, from 1 on; 0 when the answer does not tell."""
+    """Which delivery of the message it is, from 1 on; 0 when the response does not tell."""
     added_at: float | None = None
     """When the message was added, by the clock of the leader that did it."""
 

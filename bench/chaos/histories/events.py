@@ -17,7 +17,7 @@ def lane_of(order: str) -> str:
 
 
 def judge_stored(what: str, told: Iterable[str], maybe: Iterable[str], stored: list[str]) -> None:
-    """What was acknowledged is stored once, and what got no answer at most once."""
+    """What was acknowledged is stored once, and what got no response at most once."""
     judge_book(what, {*told, *(set(maybe) & set(stored))}, stored)
 
 

@@ -31,7 +31,7 @@ def table(operations: Iterable[Operation]) -> str:
 
 
 def explain(search: Search) -> str:
-    """The call at which no order goes on, what it could have found, and what led there."""
+    """The call at which no order continues, what it could have found, and what led there."""
     wrong = next(each for each in search.answered if each.end == search.furthest_end)
     states = sorted({str(each.state) for each in search.furthest})
     shown, left_out = _around(search, wrong)

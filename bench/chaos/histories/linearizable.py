@@ -1,21 +1,21 @@
 """Whether the calls on one key can have happened one after the other, each between its start and
 its end: the search of Wing and Gong with Lowe's memory of what was tried.
 
-A configuration is what has been put in order so far. From each the search goes on with every call
-that could come next. What keeps the tree small, without losing an answer:
+A configuration is what has been put in order so far. From each the search continues with every call
+that could come next. What keeps the tree small, without losing a response:
 
 - A call that reads what is there and changes nothing is taken at once.
 - Writes that were told their version are taken in the order of their versions.
-- A call without an answer is taken only just before a call that needs it. Any order of a history
+- A call without a response is taken only just before a call that needs it. Any order of a history
   has an equivalent one like that: where what follows is right without the call, it can come later
   or not at all.
-- Among equal calls without an answer the one that began first is taken; two puts whose values
+- Among equal calls without a response the one that began first is taken; two puts whose values
   nobody ever read are equal.
-- What has used fewer of the calls without an answer, for the same state, can do all that the other
+- What has used fewer of the calls without a response, for the same state, can do all that the other
   can.
 
-Where no call is under way all orders meet again: whatever was tried before is one state, and a few
-calls without an answer that may still come.
+Where no call is in progress all orders meet again: whatever was tried before is one state, and a
+few calls without a response that may still come.
 """
 
 from bisect import bisect_left
@@ -84,7 +84,7 @@ class Search:
             for each in by_start
             if each.outcome is Outcome.UNKNOWN and each.kind is not Kind.GET
         ]
-        """A read without an answer says nothing, and a call that failed did nothing."""
+        """A read without a response says nothing, and a call that failed did nothing."""
         self.tried = 0
         self.furthest: list[Configuration] = []
         """Those that got past the most ends of calls: what comes next in them cannot be."""
@@ -162,11 +162,11 @@ class Search:
             if what not in alike and (index not in self._next_write or index == next_write):
                 alike.add(what)
                 chosen.append(index)
-        # The search goes on with the last: the call that ended first.
+        # The search continues with the last: the call that ended first.
         return chosen[::-1]
 
     def _chains(self, state: State, used: int, end: int) -> Iterator[tuple[State, int]]:
-        """What calls without an answer can make of a state, with all that are then used.
+        """What calls without a response can make of a state, with all that are then used.
 
         A call that overwrites is only tried first: what came before it would leave no trace.
         """

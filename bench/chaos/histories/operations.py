@@ -1,7 +1,7 @@
 """What clients did and what they were told: one record per call, as a file of JSON lines.
 
 A client is one sequence of calls. When a call ends with an unknown outcome its client retires and
-another number goes on, for the call may still take effect, beside everything that comes later.
+another number continues, for the call may still take effect, beside everything that comes later.
 """
 
 import json
@@ -31,7 +31,7 @@ PUTS = (Kind.PUT, Kind.PUT_IF_ABSENT, Kind.CAS)
 
 
 class Outcome(StrEnum):
-    """What is known about a call. An answer that says no, as a conflict, is `OK` too."""
+    """What is known about a call. A response that says no, as a conflict, is `OK` too."""
 
     OK = "ok"
     FAILED = "failed"
@@ -47,7 +47,7 @@ class Answer(NamedTuple):
     """False: nothing was changed, for the condition did not hold, or there was nothing to
     delete."""
     version: int = 0
-    """Of the key after a write, or as read; 0 when it is absent or the answer does not tell."""
+    """Of the key after a write, or as read; 0 when it is absent or the response does not tell."""
     value: bytes | None = None
     """As read, or the counter after an increment in the bytes in which it is stored."""
 
@@ -121,7 +121,7 @@ def show_value(value: bytes) -> str:
 
 
 class Recorder:
-    """Writes calls to a file as they end, and holds in memory only those under way.
+    """Writes calls to a file as they end, and holds in memory only those in progress.
 
     Its clock counts the beginnings and ends of calls. That is their real order, as all of them are
     told here by one thread: a call that ended before another began has the smaller number.
@@ -160,7 +160,7 @@ class Recorder:
         return ended
 
     def close(self) -> None:
-        """What is still under way counts as unknown."""
+        """What is still in progress counts as unknown."""
         for operation in self._open.values():
             self._write(operation)
         self._open.clear()

@@ -53,7 +53,7 @@ class Call:
 def check_keys(name: str, calls: Sequence[Call]) -> int:
     """Judges all calls on keys that were absent at first. Raises Violation.
 
-    Returns how many writes without an answer were seen to have taken effect.
+    Returns how many writes without a response were seen to have taken effect.
     """
     writes = {each.token: each for each in calls if each.token is not None}
     reads = [each for each in calls if each.token is None and each.outcome is Outcome.OK]

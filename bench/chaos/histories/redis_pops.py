@@ -1,6 +1,6 @@
 """Whether a Redis list gave out each of its elements once, and in order.
 
-A pop without an answer may have taken one element. The node may also have pushed that one back
+A pop without a response may have taken one element. The node may also have pushed that one back
 later, so each such pop explains one element that is lost or was passed over.
 """
 
@@ -63,7 +63,7 @@ def check_pops(name: str, pushes: Sequence[Call], pops: Sequence[Pop], left: Tok
 def _fate(
     push: Call, pushed: dict[str | None, Call], answered: Sequence[Pop], left: Tokens | None
 ) -> str | None:
-    """What only a pop without an answer explains about an acknowledged element."""
+    """What only a pop without a response explains about an acknowledged element."""
     own = next((each for each in answered if each.token == push.token), None)
     if own is None:
         if left is None:

@@ -1,7 +1,7 @@
 """The model of one key: a value with a version, and what each call may do to it.
 
 Versions rise with every change, also over a deletion, by any amount: other keys of the same
-partition take versions too. A write without an answer makes a version that nobody was told; then
+partition take versions too. A write without a response makes a version that nobody was told; then
 the state has only the lowest version that is possible, until a read says which it is.
 """
 
@@ -37,7 +37,7 @@ ABSENT = State(None, 0)
 
 
 def step(state: State, operation: Operation) -> State | None:
-    """The state after a call that was answered; None if the answer cannot be right."""
+    """The state after a call that was answered; None if the response cannot be right."""
     answer = operation.answer
     assert answer is not None
     if operation.kind is Kind.GET:
@@ -60,7 +60,8 @@ def step(state: State, operation: Operation) -> State | None:
 
 
 def effect(state: State, operation: Operation) -> State:
-    """The state after a call without an answer, if it took effect here; the same if it has none."""
+    """The state after a call without a response, if it took effect here; the same if it has
+    none."""
     if operation.kind is Kind.DELETE:
         return _deleted(state)
     if not _may_happen(state, operation):

@@ -1,6 +1,7 @@
 """Accounts of durable runs: their results against what was sent, executed and posted.
 
-Every text begins with the key of its run. That of a step goes on with its name, and random digits.
+Every text begins with the key of its run. That of a step continues with its name, and random
+digits.
 """
 
 from collections import Counter, defaultdict
@@ -29,7 +30,7 @@ class RunAccount:
 
     key: str
     created: int = 0
-    """Starts whose answer said that the run was new."""
+    """Starts whose response said that the run was new."""
     sent: list[str] = field(default_factory=list[str])
     """Acknowledged messages, one after the other."""
     maybe_sent: list[str] = field(default_factory=list[str])

@@ -15,7 +15,7 @@ from bench.chaos.waiting import EXPECTED, PATIENCE_S
 from flo import FloClient
 
 PATIENT_MS, CALL_MS, HASTY_MS = 30_000, 5_000, 200
-"""Time-outs: the first outlasts every fault, the last is often left without an answer."""
+"""Time-outs: the first outlasts every fault, the last is often left without a response."""
 
 _AGAIN_S = 0.05
 

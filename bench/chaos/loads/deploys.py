@@ -110,7 +110,7 @@ class Deploys:
 
     async def _ship(self, run_id: str) -> None:
         async def send(client: FloClient) -> None:
-            with suppress(ConflictError):  # An earlier try has ended the run.
+            with suppress(ConflictError):  # An earlier attempt has ended the run.
                 await client.runs.get(run_id).send("ship", None)
 
         await self._calls.insist(send)

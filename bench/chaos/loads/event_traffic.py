@@ -24,7 +24,7 @@ from flo.workflow_types import WorkflowStartOptions
 _POLL_S = 0.1
 _LANES = 3
 _GIVES_UP = 0.5
-"""How often an emit without an answer is not repeated."""
+"""How often an emit without a response is not repeated."""
 
 
 class Ledger:
@@ -113,7 +113,7 @@ class Customers:
         meant, other = [await self._start(hold, {"id": each}, each) for each in (key, f"{key}x")]
         await self._emit("withdrawn", {"id": key}, key)
         _expect(f"the end of {meant}", await self._result(meant), "cancelled")
-        with suppress(ConflictError):  # An earlier try has ended the run.
+        with suppress(ConflictError):  # An earlier attempt has ended the run.
             await self._calls.insist(lambda it: it.runs.get(other).send("release", "released"))
         _expect(f"the end of {other}", await self._result(other), "released")
 
@@ -127,7 +127,7 @@ class Customers:
         _expect(f"the second start of order {key}", again, run)
         self.told["order"].append(key)
         await asyncio.sleep(self._rng.uniform(0, 0.3))
-        with suppress(BadRequestError):  # An earlier try has ended the run.
+        with suppress(BadRequestError):  # An earlier attempt has ended the run.
             await self._calls.insist(lambda client: client.workflow.signal(run, "approval", data))
         output = await self._result(run)
         _expect(f"the output of {run}", output, [f"charged {key}", f"shipped {key}"])

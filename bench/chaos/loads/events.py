@@ -129,7 +129,7 @@ class Events(Load):
             await client.workflow.create(name, text)
 
     async def _serve(self) -> None:
-        """Returns when, after the last fault, all stories have ended and the schedules go on."""
+        """Returns when, after the last fault, all stories have ended and the schedules continue."""
         customers = self._customers
         async with asyncio.TaskGroup() as group:
             reading = group.create_task(self._ledger.follow(self._calls.patient))
@@ -177,7 +177,7 @@ class Events(Load):
                 await client.schedules.pause(function)
 
     async def _come_to_rest(self) -> None:
-        """What got no answer may lie in the streams, and its runs have to end too."""
+        """What got no response may lie in the streams, and its runs have to end too."""
         cluster, patient, books = self.scene.cluster, self._calls.patient, self._ledger.books
         is_idle = False
 

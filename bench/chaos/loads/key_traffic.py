@@ -24,7 +24,7 @@ from flo import Condition, ConflictError, FloClient, PutOptions
 GENERATION_S = 10.0
 """How long a key is written before another takes its place: short histories are judged fast."""
 UNKNOWN_MAX = 4
-"""So many writes without an answer retire a key early, as each multiplies the orders to try."""
+"""So many writes without a response retire a key early, as each multiplies the orders to try."""
 _CALLS_PER_S = 150
 """At the full pace."""
 _PATIENT_WORKERS = 3
@@ -50,7 +50,7 @@ _IN_RUSH = 0.7
 class Traffic:
     """Workers that make all kinds of calls, and at each single node one that only reads.
 
-    A worker at a node that was cut off soon waits for a write; the reader goes on asking there.
+    A worker at a node that was cut off soon waits for a write; the reader continues asking there.
     """
 
     def __init__(self, rng: Random, pace: float) -> None:
@@ -153,7 +153,7 @@ class Traffic:
 
 
 class _Client:
-    """One sequence of calls. After one without an answer, it goes on under another number."""
+    """One sequence of calls. After one without a response, it continues under another number."""
 
     def __init__(
         self,
@@ -201,7 +201,7 @@ def unpadded(stored: bytes) -> bytes:
 
 
 async def _ask(client: FloClient, call: Operation, read_ms: int | None) -> Answer:
-    """The answer to one call. Raises FloError; a condition that does not hold is an answer."""
+    """The response to one call. Raises FloError; a condition that does not hold is a response."""
     key, kv = call.key, client.kv
     if call.kind is Kind.GET:
         found = await kv.get(key, timeout_ms=read_ms)

@@ -10,7 +10,7 @@ RUSH_S = 0.15
 
 
 class Pacer:
-    """At a modest rate, most faults would find no call under way, and so cause no retry."""
+    """At a modest rate, most faults would find no call in progress, and so cause no retry."""
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng

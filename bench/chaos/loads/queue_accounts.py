@@ -99,7 +99,7 @@ class Account:
     """Answered calls of each kind; "refused" and "unknown" are the others."""
     clock_offset_s: float = field(default_factory=clock_offset_s)
     room: asyncio.Event = field(default_factory=asyncio.Event)
-    """Whether producers may go on."""
+    """Whether producers may continue."""
 
     def least(self) -> int:
         """Of the kinds that everything depends on, the number of the rarest."""
@@ -205,7 +205,8 @@ class Queue:
         if self.lease_ms != LEASE_MS:
             options.visibility_ms = self.lease_ms
         found = (await client.queue.dequeue(self.name, count, options)).messages
-        # Without its delivery: an ack then counts whoever has the message, and its answer says so.
+        # Without its delivery: an ack then counts whoever has the message, and its response says
+        # so.
         return [
             Item((int(each.seq),), each.payload, each.delivery_count, each.enqueued_at_ms)
             for each in found

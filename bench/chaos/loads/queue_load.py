@@ -31,7 +31,7 @@ _HELD, _HOLD_S = 5, 1.0
 """Of each queue so many messages are held, and one is exchanged after such a pause."""
 _AGAIN_S = 0.05
 _READ_MAX = 3
-"""Less than a batch: readers go on within one, too."""
+"""Less than a batch: readers continue within one, too."""
 
 
 @dataclass
@@ -53,7 +53,7 @@ class Reader:
                     self.seen.append(stored(record))
                     start = record.id.next()
             except FloError as error:
-                # Faults may last longer than the client has patience; it goes on where it was.
+                # Faults may last longer than the client has patience; it continues where it was.
                 if not error.retryable:
                     raise
             await asyncio.sleep(_AGAIN_S)
@@ -127,7 +127,7 @@ class Traffic:
         return next(account for account in self.accounts if account.target.name == name)
 
     def rush(self) -> None:
-        """A fault is about to strike: on each target, calls shall be under way then."""
+        """A fault is about to strike: on each target, calls shall be in progress then."""
         for pacer in self._eager.values():
             pacer.rush()
 

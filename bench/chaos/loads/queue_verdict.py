@@ -53,8 +53,8 @@ class Log:
 async def collect(traffic: Traffic, callers: Sequence[Caller]) -> list[Log]:
     """Lets every client add once more, drains everything with the first, and reads the streams.
 
-    The traffic has ended, its readers go on. Raises AssertionError when something does not come to
-    its end.
+    The traffic has ended, its readers continue. Raises AssertionError when something does not come
+    to its end.
     """
     async with asyncio.TaskGroup() as group:
         for account in traffic.accounts:
@@ -79,7 +79,7 @@ async def _read(traffic: Traffic, stream: Stream, caller: Caller) -> Log:
     for reader in readers:
         await reader.reach_end(first)
     read = [(reader, list(reader.seen)) for reader in readers]
-    # What had no answer may have been appended only now: then readers have not all of it.
+    # What had no response may have been appended only now: then readers have not all of it.
     records = await caller.insist(lambda client: stream.read_all(client, first))
     return Log(stream.name, records, read)
 

@@ -71,7 +71,7 @@ class KeyGeneration:
 
     @property
     def may_have_keys(self) -> bool:
-        """A write without an answer may make a key again after its deletion."""
+        """A write without a response may make a key again after its deletion."""
         calls: list[Call | Pop] = [*self.calls, *self.pushes, *self.pops]
         return not self.is_deleted or any(each.outcome is Outcome.UNKNOWN for each in calls)
 

@@ -25,7 +25,7 @@ Story = Callable[[str], Awaitable[None]]
 
 
 class RetryingCaller:
-    """Each try goes through any of the clients."""
+    """Each attempt goes through any of the clients."""
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng
@@ -110,7 +110,7 @@ class ScenarioRunner:
                 await asyncio.wait_for(self._closing.wait(), self._rng.uniform(0, 2 * pause_s))
 
     def check_going(self) -> None:
-        """Raises AssertionError, so that a long run does not go on for an hour after a loss."""
+        """Raises AssertionError, so that a long run does not continue for an hour after a loss."""
         late = [name for name, since in self._open.items() if time.monotonic() > since + OVERDUE_S]
         assert not late, f"these client scenarios did not finish within {OVERDUE_S:.0f} s: {late}"
 

@@ -134,7 +134,7 @@ class Runs(Load):
             return run.id
 
         async def close(client: FloClient) -> None:
-            with suppress(ConflictError):  # An earlier try has ended the run.
+            with suppress(ConflictError):  # An earlier attempt has ended the run.
                 await client.runs.get(await start(client)).send("word", CLOSING)
 
         async def result(client: FloClient) -> Result:

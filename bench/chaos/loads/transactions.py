@@ -144,7 +144,8 @@ class Transactions(Load):
             transfer = await self._prepare(caller, bank, txn, accounts)
             if commits and await self._commit(caller, txn, transfer):
                 return True
-        # A commit that a full disk refuses leaves it open, and a node has room for only so many.
+        # A commit that a full disk refuses leaves it open, and a node has capacity for only so
+        # many.
         with suppress(*_ERRORS):
             await txn.rollback()
         return False

@@ -35,7 +35,7 @@ class WorkerLoad:
         self.name = name
         self.certain: set[str] = set()
         self.unknown: set[str] = set()
-        """What may have been put in: its call had no answer."""
+        """What may have been put in: its call had no response."""
         self.handled: Counter[str] = Counter()
         self.dead = 0
         """Dead letters in the end."""
@@ -70,7 +70,7 @@ class WorkerLoad:
             return self.certain <= self.handled.keys() or not await left()
 
         what = f"workers have handled all messages of {self.name}"
-        # A worker's lease whose answer was lost lasts 30 s, and twice that after a jump ahead.
+        # A worker's lease whose response was lost lasts 30 s, and twice that after a jump ahead.
         with suppress(AssertionError):
             await eventually(what, all_done)
         await eventually(what, all_done)

@@ -1,4 +1,4 @@
-"""One writer for each partition, whose answers show when the partition was available."""
+"""One writer for each partition, whose responses show when the partition was available."""
 
 import asyncio
 import time

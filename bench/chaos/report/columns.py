@@ -1,4 +1,4 @@
-"""Seconds in as many columns as a picture has room for, with their extremes."""
+"""Seconds in as many columns as a picture has space for, with their extremes."""
 
 import math
 import statistics
@@ -14,7 +14,7 @@ CLOSE_UP_S = 60
 
 @dataclass(frozen=True)
 class Column:
-    """A mean alone would hide a second without an answer, so the worst second is kept as well."""
+    """A mean alone would hide a second without a response, so the worst second is kept as well."""
 
     from_s: int
     until_s: int

@@ -155,7 +155,8 @@ def _pictures(result: Result, seconds: range) -> str:
 
 
 def _close_up(result: Result) -> str:
-    """A long run has no room for names and single seconds, so one minute of it is shown again."""
+    """A long run has no space for names and single seconds, so one minute of it is shown
+    again."""
     if end_s(result) <= 3 * CLOSE_UP_S or not result.rounds:
         return ""
     one = result.rounds[-1]

@@ -13,7 +13,7 @@ _COLUMN_MIN = 2.6
 _MEAN_COLUMN_MIN = 7
 """Means are in wider columns than extremes, as narrow ones would look like noise."""
 _ROUND_SPACE = 16
-"""With less room than this for a round, names and bands would cover the picture."""
+"""With less space than this for a round, names and bands would cover the picture."""
 _HOVERS_MAX = 130
 _MARGIN = 20
 _GAP_MIN_S = 0.1
@@ -188,7 +188,7 @@ class _Panels:
     def _panel(
         self, height: int, scale: Scale, label: Callable[[float], str]
     ) -> Callable[[float], int]:
-        """Shades the time of each fault, if there is room."""
+        """Shades the time of each fault, if there is space."""
         canvas = self._canvas
         for each in self._rounds if self._is_sparse else ():
             x, length = span(canvas, each)

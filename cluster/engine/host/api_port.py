@@ -89,6 +89,6 @@ def _listener(host: str, port: int, is_shared: bool) -> socket.socket:
         (host, port), family=family, backlog=_BACKLOG, reuse_port=is_shared, dualstack_ipv6=both
     )
     listener.setblocking(False)
-    # Connections inherit it. The head and the body of an answer are two writes.
+    # Connections inherit it. The head and the body of a response are two writes.
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return listener

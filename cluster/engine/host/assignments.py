@@ -41,16 +41,16 @@ class AssignmentTracker:
         self._is_needed = False
         self._looks = 0
         self._asked: tuple[list[int], bool] = ([], False)
-        self._duty: PartitionAssignment | None = None
+        self._assignment: PartitionAssignment | None = None
         self._read_at: dict[int, int] = {}
         self._suspected: dict[int, tuple[int, bool]] = {}
 
     def look(self) -> PartitionAssignment | None:
         """None as long as this node has never needed an engine."""
         asked = self._adopted(), self._api.was_called()
-        if asked != self._asked or not self._parts.lull.spares_tick:
-            self._asked, self._duty = asked, self._work_out(*asked)
-        return self._duty
+        if asked != self._asked or not self._parts.idle_detector.spares_tick:
+            self._asked, self._assignment = asked, self._work_out(*asked)
+        return self._assignment
 
     def _work_out(self, adopted: list[int], serves_api: bool) -> PartitionAssignment | None:
         self._looks += 1

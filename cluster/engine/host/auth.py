@@ -6,21 +6,21 @@ from ssl import SSLContext
 from typing import Any
 
 from cluster.engine.auth import Denial, KeyRequest
-from cluster.engine.host.key_requests import DOOR, Desk, Outcome, denial_of, who_is
+from cluster.engine.host.key_requests import PROTOCOL, KeyHandler, Outcome, denial_of, who_is
 from cluster.gate.callers import Caller, origin_of
 from cluster.gate.gate import AccessGate
 
-_NO_DESK = Denial("unimplemented", "this engine cannot manage API keys: use `flo key`")
+_NO_KEY_HANDLER = Denial("unimplemented", "this engine cannot manage API keys: use `flo key`")
 
 
 class GateAuthenticator:
     """Implements `Authenticator`."""
 
     def __init__(
-        self, gate: AccessGate, tls: SSLContext | None = None, desk: Desk | None = None
+        self, gate: AccessGate, tls: SSLContext | None = None, key_handler: KeyHandler | None = None
     ) -> None:
         self._gate = gate
-        self._desk = desk
+        self._key_handler = key_handler
         self.tls = tls
 
     @property
@@ -36,17 +36,19 @@ class GateAuthenticator:
         is_encrypted: bool,
     ) -> "GateCallerContext":
         origin = origin_of(peer, own, is_encrypted=is_encrypted)
-        return GateCallerContext(self._gate.enter(DOOR, origin, on_withdrawn), self._desk)
+        return GateCallerContext(
+            self._gate.enter(PROTOCOL, origin, on_withdrawn), self._key_handler
+        )
 
 
 class GateCallerContext:
     """Implements `CallerContext`."""
 
-    __slots__ = ("_caller", "_desk")
+    __slots__ = ("_caller", "_key_handler")
 
-    def __init__(self, caller: Caller, desk: Desk | None) -> None:
+    def __init__(self, caller: Caller, key_handler: KeyHandler | None) -> None:
         self._caller = caller
-        self._desk = desk
+        self._key_handler = key_handler
 
     @property
     def home(self) -> bytes | None:
@@ -65,11 +67,13 @@ class GateCallerContext:
         self._caller.audit(action, namespace, name)
 
     async def order(self, order: KeyRequest) -> Outcome:
-        if self._desk is None:
-            return _NO_DESK
+        if self._key_handler is None:
+            return _NO_KEY_HANDLER
         if order.action != "list":
-            self._caller.changes += 1  # Until it leaves: the answer has the only copy of a new key.
-        return await self._desk(who_is(self._caller), order)
+            self._caller.changes += (
+                1  # Until it leaves: the response has the only copy of a new key.
+            )
+        return await self._key_handler(who_is(self._caller), order)
 
     @property
     def changes_keys(self) -> bool:

@@ -1,9 +1,9 @@
 """Runs the engine as a child process; `main.py` is the other side.
 
-They share a socket, the child's stdin, for the letters of `mail.py`. The node sends each duty and,
-once the API is called, the keys and the listening socket. The child sends heartbeats, what
-`key_copy.py` has to tell, and the sockets of its client. The end of the node's letters tells the
-child to stop.
+They share a socket, the child's stdin, for the messages of `ipc.py`. The node sends each partition
+assignment and, once the API is called, the keys and the listening socket. The child sends
+heartbeats, what `key_copy.py` has to tell, and the sockets of its client. The end of the node's
+messages tells the child to stop.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ import threading
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cluster.engine.host.ipc import Inbox, Letter, Outbox
+from cluster.engine.host.ipc import Inbox, IpcMessage, Outbox
 from cluster.engine.host.key_replica import KeySender, answer_order
 from cluster.protocols.client_connection import ClientConnection
 from cluster.util.log_lines import is_json, log_level
@@ -57,9 +57,9 @@ class ChildEngine:
             theirs.close()
             self._ending = f"could not be started: {refused}"
 
-    def assign(self, duty: "PartitionAssignment") -> None:
+    def assign(self, assignment: "PartitionAssignment") -> None:
         if self._line is not None:
-            self._line.assign(duty)
+            self._line.assign(assignment)
 
     def was_heard(self) -> bool:
         return self._line is not None and self._line.was_heard()
@@ -112,14 +112,14 @@ class _ChildSocket:
         self._loop = asyncio.get_running_loop()
         self._inbox, self._outbox = Inbox(ours), Outbox(ours)
         self._keys = KeySender(site.access, self._outbox)
-        self._duty: PartitionAssignment | None = None
+        self._assignment: PartitionAssignment | None = None
         self._opening: set[asyncio.Task[None]] = set()
         self._was_heard = self.has_begun = False
         self._needs_listener = self._has_listener = False
         self._loop.add_reader(ours.fileno(), self._read)
 
-    def assign(self, duty: "PartitionAssignment") -> None:
-        self._duty, self._needs_listener = duty, duty.serves_api
+    def assign(self, assignment: "PartitionAssignment") -> None:
+        self._assignment, self._needs_listener = assignment, assignment.serves_api
         self._send()
 
     def was_heard(self) -> bool:
@@ -157,9 +157,9 @@ class _ChildSocket:
                     answer_order(self._site.router, each, self._answer)
         return bool(received)
 
-    def _answer(self, letter: Letter) -> None:
+    def _answer(self, message: IpcMessage) -> None:
         if self._socket.fileno() >= 0:  # The child may have ended meanwhile.
-            self._outbox.put(letter)
+            self._outbox.put(message)
 
     async def _serve(self, given: socket.socket) -> None:
         gateway = self._site.gateway
@@ -172,10 +172,10 @@ class _ChildSocket:
             given.close()
 
     def _send(self) -> None:
-        """A child that does not read gets only the latest duty afterwards."""
-        if self._duty is not None and self._outbox.is_empty:
-            self._outbox.put({"duty": self._duty[:2]})
-            self._duty = None
+        """A child that does not read gets only the latest partition assignment afterwards."""
+        if self._assignment is not None and self._outbox.is_empty:
+            self._outbox.put({"duty": self._assignment[:2]})
+            self._assignment = None
         # Not before its first heartbeat: until then it could outlive the node, and keep the port.
         if not (self._needs_listener and self.has_begun):
             return

@@ -39,14 +39,17 @@ class _Requests:
         """Without the requests that block."""
         self.has_asked = False
 
-    def run(self, ask: "ClientRequest", done: "DoneCallback") -> "BlockingRequest | None":
+    def run(
+        self, client_request: "ClientRequest", done: "DoneCallback"
+    ) -> "BlockingRequest | None":
         self.has_asked = True
-        weight = 0 if getattr(ask.body, "wait_ms", 0) else 1
+        weight = 0 if getattr(client_request.body, "wait_ms", 0) else 1
         self.unanswered += weight
-        return self._router.run(ask, partial(self._answered, done, weight))
+        return self._router.run(client_request, partial(self._answered, done, weight))
 
     def _answered(self, done: "DoneCallback", weight: int, answer: "Answer") -> None:
-        """The answer to a blocking request counts as work too: the engine has yet to act on it."""
+        """The response to a blocking request counts as work too: the engine has yet to act on
+        it."""
         self.unanswered -= weight
         self.has_asked = True
         done(answer)
@@ -58,27 +61,27 @@ class InlineEngine:
     def __init__(self, site: "NodeInfo") -> None:
         self._site = site
         self._requests = _Requests(site.router)
-        self._duty = PartitionAssignment()
+        self._assignment = PartitionAssignment()
         self._engine: Engine | None = None
         self._ending: str | None = None
         self._serves_api = False
         self._task = asyncio.create_task(self._run(), name="flo engine")
 
-    def assign(self, duty: PartitionAssignment) -> None:
-        self._duty = duty
+    def assign(self, assignment: PartitionAssignment) -> None:
+        self._assignment = assignment
         if self._engine is None:
             return
         self._requests.has_asked = True  # Its new tasks have yet to make their first requests.
-        self._engine.assign(duty.partitions, duty.suspected)
+        self._engine.assign(assignment.partitions, assignment.suspected)
         config, listener = self._site.config, self._site.api.listener
-        if duty.serves_api and not self._serves_api and listener is not None:
+        if assignment.serves_api and not self._serves_api and listener is not None:
             self._serves_api = True
-            desk = partial(run_order, self._site.router)
-            porter = GateAuthenticator(self._site.access.gate, self._site.tls, desk)
+            key_handler = partial(run_order, self._site.router)
+            authenticator = GateAuthenticator(self._site.access.gate, self._site.tls, key_handler)
             origins, hosts = config.http.origins, config.host_names
             memory = config.limits.memory_bytes_max * config.member_count
             self._engine.serve_api(
-                listener, porter, origins, hosts, self._site.folder, memory_bytes=memory
+                listener, authenticator, origins, hosts, self._site.folder, memory_bytes=memory
             )
 
     def was_heard(self) -> bool:
@@ -110,7 +113,7 @@ class InlineEngine:
                 client._open_caller().wall_ms = self._site.clock.wall_ms
                 engine: Engine = module.Engine(client, self._site.worker.encode())
                 self._engine = engine
-                self.assign(self._duty)
+                self.assign(self._assignment)
                 await engine.run()
         except Exception as error:
             logger.exception("the engine is stopping after an unexpected error")

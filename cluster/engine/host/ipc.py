@@ -7,7 +7,7 @@ from array import array
 from collections import deque
 from typing import Any, TypeAlias
 
-Letter: TypeAlias = dict[str, Any]
+IpcMessage: TypeAlias = dict[str, Any]
 
 _AGAIN_S = 0.005
 _READ_BYTES = 256 << 10
@@ -27,8 +27,8 @@ class Outbox:
     def is_empty(self) -> bool:
         return not self._unsent
 
-    def put(self, letter: Letter) -> None:
-        self._unsent.append((memoryview(json.dumps(letter).encode() + b"\n"), None))
+    def put(self, message: IpcMessage) -> None:
+        self._unsent.append((memoryview(json.dumps(message).encode() + b"\n"), None))
         self._flush()
 
     def give(self, given: socket.socket) -> None:
@@ -79,7 +79,7 @@ class Inbox:
         self._line = line
         self._unread = bytearray()
 
-    def read(self) -> list[Letter | socket.socket] | None:
+    def read(self) -> list[IpcMessage | socket.socket] | None:
         """What one read completes, in the order in which it was sent; None at the end."""
         try:
             data, numbers, _, _ = socket.recv_fds(self._line, _READ_BYTES, _SOCKETS_MAX)

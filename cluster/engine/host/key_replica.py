@@ -7,8 +7,8 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from cluster.engine.auth import Denial, KeyEntry, KeyReport, KeyRequest
-from cluster.engine.host.ipc import Letter, Outbox
-from cluster.engine.host.key_requests import DOOR, CallerIdentity, Outcome, run_order
+from cluster.engine.host.ipc import IpcMessage, Outbox
+from cluster.engine.host.key_requests import PROTOCOL, CallerIdentity, Outcome, run_order
 from cluster.gate.callers import Caller, Origin
 from cluster.gate.gate import AccessGate
 from cluster.gate.grants import Grant, KeyTable, table_of_json
@@ -26,7 +26,7 @@ class KeySender:
         self._access = access
         self._outbox = outbox
         self._table: KeyTable | None = None
-        self._rest: Letter = {}
+        self._rest: IpcMessage = {}
         self._confirmed = -1
 
     @property
@@ -41,20 +41,20 @@ class KeySender:
             return
         if self._table is None:
             self._access.holds.append(self._is_confirmed)
-        letter = dict(rest)
+        message = dict(rest)
         if gate.table is not self._table:
-            letter["table"] = gate.table._replace(is_closed=gate.is_closed).to_json()
+            message["table"] = gate.table._replace(is_closed=gate.is_closed).to_json()
         self._table, self._rest = gate.table, rest
-        self._outbox.put({"keys": letter})
+        self._outbox.put({"keys": message})
 
-    def receive(self, letter: Letter) -> None:
-        self._confirmed = letter.get("confirmed", self._confirmed)
-        self._gate.refused += letter.get("refused", 0)
-        if "used" in letter:
-            self._access.note_used([bytes.fromhex(each) for each in letter["used"]])
-        if "audit" in letter:
-            who, host, action, namespace, name = letter["audit"]
-            caller = Caller(self._gate, DOOR, Origin(host), None)
+    def receive(self, message: IpcMessage) -> None:
+        self._confirmed = message.get("confirmed", self._confirmed)
+        self._gate.refused += message.get("refused", 0)
+        if "used" in message:
+            self._access.note_used([bytes.fromhex(each) for each in message["used"]])
+        if "audit" in message:
+            who, host, action, namespace, name = message["audit"]
+            caller = Caller(self._gate, PROTOCOL, Origin(host), None)
             caller.grant = Grant(who, 0)
             caller.audit(action, bytes.fromhex(namespace), bytes.fromhex(name))
 
@@ -69,9 +69,11 @@ class KeySender:
         return self._confirmed >= version
 
 
-def answer_order(router: "RequestRunner", letter: Letter, send: Callable[[Letter], None]) -> None:
+def answer_order(
+    router: "RequestRunner", message: IpcMessage, send: Callable[[IpcMessage], None]
+) -> None:
     """The node's side of `KeyCopy.order`."""
-    number, who, order = letter["order"]
+    number, who, order = message["order"]
 
     def answer(outcome: "asyncio.Future[Outcome]") -> None:
         result = outcome.result()
@@ -93,12 +95,12 @@ class KeyCopy:
         self._numbers = count()
         self._orders: dict[int, asyncio.Future[Outcome]] = {}
 
-    def receive(self, letter: Letter) -> None:
+    def receive(self, message: IpcMessage) -> None:
         gate = self.gate
         self._used.update(gate.take_used())
-        gate.roots = {bytes.fromhex(each) for each in letter["roots"]}
-        gate.is_behind = letter["behind"]
-        gate.set_table(table_of_json(letter["table"]) if "table" in letter else gate.table)
+        gate.roots = {bytes.fromhex(each) for each in message["roots"]}
+        gate.is_behind = message["behind"]
+        gate.set_table(table_of_json(message["table"]) if "table" in message else gate.table)
         # After the tasks that were cancelled just now have had their turn.
         asyncio.get_running_loop().call_soon(self._outbox.put, {"confirmed": gate.table.version})
 
@@ -112,8 +114,8 @@ class KeyCopy:
         finally:
             del self._orders[number]
 
-    def hear_outcome(self, letter: Letter) -> None:
-        number, is_denial, (first, *rest) = letter["outcome"]
+    def hear_outcome(self, message: IpcMessage) -> None:
+        number, is_denial, (first, *rest) = message["outcome"]
         outcome = self._orders.get(number)
         if outcome is None or outcome.done():
             return
@@ -122,13 +124,13 @@ class KeyCopy:
         else:
             outcome.set_result(KeyReport([KeyEntry(*each) for each in first], *rest))
 
-    def news(self) -> Letter:
+    def news(self) -> IpcMessage:
         """What has happened since the last call."""
         gate = self.gate
         used, self._used = self._used.union(gate.take_used()), set()
         refused, gate.refused = gate.refused, 0
-        letter = {"used": [each.hex() for each in used], "refused": refused}
-        return {name: value for name, value in letter.items() if value}
+        message = {"used": [each.hex() for each in used], "refused": refused}
+        return {name: value for name, value in message.items() if value}
 
     def _audit(self, caller: Caller, action: str, namespace: bytes, name: bytes) -> None:
         record = caller.grant.who, caller.origin.host, action, namespace.hex(), name.hex()

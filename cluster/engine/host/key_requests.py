@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Answer
     from cluster.protocols.runner import RequestRunner
 
-DOOR = "ironflow"
+PROTOCOL = "ironflow"
 
 _CONTEXT = CallContext(deadline_ms=10_000)
-_ASKER = ProtocolLimits()
+_PROTOCOL_LIMITS = ProtocolLimits()
 _OF_KEYS = {
     refusals.NO_KEY: "unauthenticated",
     refusals.WRONG_KEY: "unauthenticated",
@@ -41,7 +41,7 @@ _OF_STATUS = {
 
 
 class CallerIdentity(NamedTuple):
-    """A caller, in a form that a letter can carry."""
+    """A caller, in a form that a message can carry."""
 
     digest: str | None
     host: str
@@ -50,7 +50,7 @@ class CallerIdentity(NamedTuple):
 
 
 Outcome: TypeAlias = KeyReport | Denial
-Desk: TypeAlias = Callable[[CallerIdentity, KeyRequest], Awaitable[Outcome]]
+KeyHandler: TypeAlias = Callable[[CallerIdentity, KeyRequest], Awaitable[Outcome]]
 
 
 def who_is(caller: Caller) -> CallerIdentity:
@@ -68,11 +68,11 @@ def denial_of(refusal: Refusal) -> Denial:
 def run_order(
     router: "RequestRunner", who: CallerIdentity, order: KeyRequest
 ) -> "asyncio.Future[Outcome]":
-    """With its router, it is a `Acknowledger`. The order goes on if the future is cancelled."""
+    """With its router, it is a `Acknowledger`. The order continues if the future is cancelled."""
     outcome: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
     gate, body = router.admission.gate, _request_of(order)
     origin = Origin(who.host, is_local=who.is_local, is_encrypted=who.is_encrypted)
-    caller = gate.enter(DOOR, origin)
+    caller = gate.enter(PROTOCOL, origin)
     caller.become(None if who.digest is None else bytes.fromhex(who.digest))
 
     def done(answer: "Answer") -> None:
@@ -82,7 +82,7 @@ def run_order(
 
     refusal = caller.refuse(body)
     if refusal is None:
-        router.run(ClientRequest(body, _CONTEXT, _ASKER, caller), done)
+        router.run(ClientRequest(body, _CONTEXT, _PROTOCOL_LIMITS, caller), done)
     else:
         done(refusal)
     return outcome
@@ -107,7 +107,7 @@ def _outcome_of(answer: "Answer", order: KeyRequest, gate: "AccessGate") -> Outc
         page = [_entry(row.name.decode(), row, row.used_ms) for row in answer.keys]
         return KeyReport(page, answer.more, answer.is_required, ())
     changed, digest = cast(KeysChanged, answer), bytes.fromhex(order.digest)
-    # The change may have taken the caller's right to list keys.
+    # The change may have taken the caller's permission to list keys.
     made = [_entry(key.name, key) for key in gate.table.keys if key.digest == digest]
     return KeyReport(made, False, changed.is_required, changed.unconfirmed)
 

@@ -1,4 +1,5 @@
-"""Starts the engine when it is needed, tells it its duty, and replaces it when it fails."""
+"""Starts the engine when it is needed, tells it its partition assignment, and replaces it when it
+fails."""
 
 import logging
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -28,7 +29,7 @@ logger = logging.getLogger("flo.engine")
 class RunningEngine(Protocol):
     """One life of an engine."""
 
-    def assign(self, duty: PartitionAssignment) -> None: ...
+    def assign(self, assignment: PartitionAssignment) -> None: ...
 
     def was_heard(self) -> bool:
         """Whether its loop has run since the last call."""
@@ -68,7 +69,7 @@ class Supervisor:
         self._tell = tell
         self.state = EngineState()
         self.running: RunningEngine | None = None
-        self._duty: PartitionAssignment | None = None
+        self._assignment: PartitionAssignment | None = None
         self._looked_at = 0.0
         self._start_at = 0.0
         self._silent_s = 0.0
@@ -81,16 +82,16 @@ class Supervisor:
     def look(self) -> None:
         now = self._clock.monotonic()
         passed_s, self._looked_at = now - self._looked_at, now
-        duty = None if self._is_stopping else self._look()
-        if duty is None:
+        assignment = None if self._is_stopping else self._look()
+        if assignment is None:
             return
         if self.running is not None:
             self._watch(self.running, now, min(passed_s, _STEP_MAX_S))
         elif now >= self._start_at:
             self._start(now)
-        if self.running is not None and duty != self._duty:
-            self._duty = duty
-            self.running.assign(duty)
+        if self.running is not None and assignment != self._assignment:
+            self._assignment = assignment
+            self.running.assign(assignment)
 
     async def stop(self) -> None:
         """May be called twice."""
@@ -101,7 +102,7 @@ class Supervisor:
 
     def _start(self, now: float) -> None:
         self.running = self._launch()
-        self._duty, self._start_at, self._silent_s = None, now, 0.0
+        self._assignment, self._start_at, self._silent_s = None, now, 0.0
         if self.state.state:
             self._become(self.state._replace(restarts=self.state.restarts + 1))
         else:

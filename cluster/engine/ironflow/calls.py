@@ -19,7 +19,7 @@ Part = TypeVar("Part")
 
 
 class ApiError(Exception):
-    """An answer that refuses a call. `code` is one of Connect, and gives the HTTP status unless
+    """A response that refuses a call. `code` is one of Connect, and gives the HTTP status unless
     `status` does. `name` replaces the message in the field `error` of REST."""
 
     def __init__(self, code: str, message: str, *, status: int = 0, name: str = "") -> None:
@@ -50,7 +50,7 @@ class ApiContext(Protocol):
         ...
 
     def gateway_of(self, namespace: bytes) -> Gateway:
-        """With all rights: only for a namespace that the handler has checked."""
+        """With all permissions: only for a namespace that the handler has checked."""
         ...
 
     def part(self, make: "Callable[[ApiContext], Part]") -> Part:
@@ -79,8 +79,8 @@ class Call(NamedTuple):
     query: Mapping[str, str]
     body: bytes
     """Of a REST call, already inflated."""
-    visit: CallerContext | None = None
-    """The caller, for a handler that checks more than the call's right."""
+    caller_context: CallerContext | None = None
+    """The caller, for a handler that checks more than the call's permission."""
 
     @property
     def environment_id(self) -> str:

@@ -1,4 +1,4 @@
-"""Every call of Ironflow's API by area, served or not. The answers 402 and 501 and the table in
+"""Every call of Ironflow's API by area, served or not. The responses 402 and 501 and the table in
 docs/compatibility/ironflow.md all come from here."""
 
 import re

@@ -32,7 +32,8 @@ class Dialect:
 
     # Projections
     reloads_projections: bool = True
-    """Otherwise a runner takes no lease, and on a stream keeps a state that no answer corrects."""
+    """Otherwise a runner takes no lease, and on a stream keeps a state that no response
+    corrects."""
 
     # Replies
     reads_twins: bool = True

@@ -1,4 +1,4 @@
-"""The answer that each error becomes."""
+"""The response that each error becomes."""
 
 import logging
 

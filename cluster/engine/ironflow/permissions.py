@@ -1,8 +1,8 @@
-"""The right that each served call needs in its environment.
+"""The permission that each served call needs in its environment.
 
 It is that of the requests which the call stands for in Flo's own protocol. So `write` deletes runs,
 entities, projections and groups, as it does there. A call with a handler that is not listed here
-needs every right.
+needs every permission.
 """
 
 from flo.wire.messages.access import ADMIN, READ, WRITE

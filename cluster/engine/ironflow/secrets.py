@@ -1,4 +1,4 @@
-"""The REST routes of secrets. No answer has a value."""
+"""The REST routes of secrets. No response has a value."""
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, RestRoute, Route
 from cluster.engine.ironflow.values import load_object, time_text

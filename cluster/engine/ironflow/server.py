@@ -45,7 +45,7 @@ _FRAME_BYTES_MAX = 64 << 10
 async def serve(
     listener: socket.socket,
     gateway_of: Callable[[bytes], Gateway],
-    porter: Authenticator,
+    authenticator: Authenticator,
     origins: Sequence[str],
     hosts: Sequence[str],
     *,
@@ -54,7 +54,7 @@ async def serve(
 ) -> None:
     """Runs until it is cancelled. The socket stays open."""
     budget = Budget(memory_bytes)
-    api = Api(ROUTES, gateway_of, porter, origins, hosts, folder=folder, budget=budget)
+    api = Api(ROUTES, gateway_of, authenticator, origins, hosts, folder=folder, budget=budget)
     await Server(api, listener).run()
 
 
@@ -78,8 +78,8 @@ class Server:
             timeout_keep_alive=IDLE_S,
         )
         self._config.load()
-        if api.porter.tls is not None:
-            api.porter.tls.set_alpn_protocols(ALPN)
+        if api.authenticator.tls is not None:
+            api.authenticator.tls.set_alpn_protocols(ALPN)
         files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         self._most = min(CONNECTIONS_MAX, files // 2) if files > 0 else CONNECTIONS_MAX
         self._opening: set[asyncio.Task[Any]] = set()
@@ -115,7 +115,7 @@ class Server:
         self._loop.remove_reader(self._listener.fileno())  # Until the next look.
 
     async def _open(self, accepted: socket.socket) -> None:
-        tls = self._api.porter.tls
+        tls = self._api.authenticator.tls
         try:
             await self._loop.connect_accepted_socket(
                 lambda: HttpConnection(self._config, self._state, self._http_2),

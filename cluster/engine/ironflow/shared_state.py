@@ -28,7 +28,7 @@ class SharedState:
         self._done_ms: dict[Hashable, int] = {}
 
     async def read(self, key: Hashable, read: Callable[[], Coroutine[Any, Any, Out]]) -> Out:
-        """Joins the read with this key if it is under way. So all who wait at the end of a stream
+        """Joins the read with this key if it is in progress. So all who wait at the end of a stream
         cost one request."""
         shared = self._reads.get(key)
         if shared is None or shared.task.done():

@@ -54,11 +54,11 @@ class Call:
         assert running is not None
         # An endpoint of an `App` ends the task before it answers, so a lost lease is usual.
         slot = slot_of_id(self._task.run)
-        keeper = RunLeaseRenewer(
+        renewer = RunLeaseRenewer(
             self._gateway, slot, pushing.WORKER, _logger, loss_level=logging.DEBUG
         )
-        keeper.hold(self._task, self, running)
-        keeping = asyncio.create_task(keeper.run(), name="flo pusher lease")
+        renewer.hold(self._task, self, running)
+        keeping = asyncio.create_task(renewer.run(), name="flo pusher lease")
         try:
             await (self._post_notice() if self._endpoint.dialect == FLO else self._post_job())
         except CallError as error:
@@ -71,7 +71,8 @@ class Call:
             keeping.cancel()
 
     async def abandon(self) -> None:
-        """After a stop has cancelled `run`. An endpoint of an `App` goes on without the engine."""
+        """After a stop has cancelled `run`. An endpoint of an `App` continues without the
+        engine."""
         if not (self._is_posted and self._endpoint.dialect == FLO):
             await give_back(self._gateway, pushing.WORKER, [lease_of(self._task)])
 

@@ -29,7 +29,7 @@ _SET_KEY = f"`flo secret set {SIGNING_KEY}`"
 
 
 class CallError(Exception):
-    """The endpoint has not served the task. The text goes on after "the endpoint <URL>"."""
+    """The endpoint has not served the task. The text continues after "the endpoint <URL>"."""
 
     def __init__(self, text: str, retry_after_ms: int | None = None) -> None:
         super().__init__(text)

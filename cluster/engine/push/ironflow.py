@@ -1,4 +1,4 @@
-"""Ironflow's dialect: a call has the job of a polling worker, and its answer is the report."""
+"""Ironflow's dialect: a call has the job of a polling worker, and its response is the report."""
 
 from cluster.engine.ironflow.calls import ApiError, Message
 from cluster.engine.ironflow.runs import definitions, jobs, reports

@@ -1,4 +1,5 @@
-"""Takes the runs of the functions that have endpoints, as far as there is room for their calls."""
+"""Takes the runs of the functions that have endpoints, as far as there is capacity for their
+calls."""
 
 import asyncio
 import importlib
@@ -48,7 +49,7 @@ class _Target:
         total = gateway.partition_count
         home = partition_of_slot(gateway.home(function), total)
         self.unasked = set(range(total)) if endpoint.spread else {home}
-        """Its partitions without a take under way."""
+        """Its partitions without a take in progress."""
 
 
 class Pusher:
@@ -128,7 +129,7 @@ class Pusher:
             self._loop.call_soon(self._plan)
 
     def _plan(self) -> None:
-        """Sends takes for the functions that have room and none under way."""
+        """Sends takes for the functions that have capacity and none in progress."""
         self._is_planned = False
         self._unasked = set(filter(self._is_current, self._unasked))
         groups: dict[tuple[bytes, int], list[_Target]] = {}

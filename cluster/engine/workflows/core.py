@@ -30,7 +30,8 @@ ADVANCES_MAX = 256
 
 _NOTES_ROOM = 24
 _BYTES_ROOM = 16 << 10
-"""A report with more notes or bytes is sent before the next step, which may need all the room."""
+"""A report with more notes or bytes is sent before the next step, which may need all the
+capacity."""
 _CAUSE_BYTES = 500
 _FALLBACKS = {NOT_FOUND: (BROKEN, FAILURE), DISABLED: (BROKEN, FAILURE), BROKEN: (FAILURE,)}
 _ENDS = {
@@ -79,7 +80,7 @@ class _TaskDecider:
 
     async def _is_retried(self) -> bool:
         """After `flo run retry` the run goes back to the first of the steps that were dropped from
-        its end, or else to its last step. It goes on behind one that failed and was patched."""
+        its end, or else to its last step. It continues behind one that failed and was patched."""
         turn, state, task = self._turn, self._state, self._turn.task
         last = task.steps[-1] if task.steps else None
         if last is None or last.status != StepStatus.DROPPED or state.redone == task.step_count:

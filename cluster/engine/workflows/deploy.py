@@ -52,7 +52,7 @@ async def serve(work: TaskContext) -> RunReport:
     workflow = _Workflow(work.gateway, deployment.name)
     shown = deployment.name.decode(errors="surrogateescape")
     if deployment.verb == Verb.CREATE:
-        # The loop, which may be a node's, goes on while a large text is read.
+        # The loop, which may be a node's, continues while a large text is read.
         program, stored, mistakes = await asyncio.to_thread(parse, deployment.source, shown)
         if program is None:
             line, column, text = mistakes[0]

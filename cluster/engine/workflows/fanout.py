@@ -23,7 +23,7 @@ _ITEM: Template = [["item", 0]]
 _GAP = 64
 """Open calls that are further apart are read by different requests."""
 _RETRY_NOTES_MAX = 20
-"""For one task, since a report has room for few notes."""
+"""For one task, since a report has capacity for few notes."""
 
 
 class FanOut:

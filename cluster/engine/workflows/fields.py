@@ -1,4 +1,4 @@
-"""Reads typed values from nodes. A mistake is noted, and a default lets the reading go on."""
+"""Reads typed values from nodes. A mistake is noted, and a default lets the reading continue."""
 
 import difflib
 import re

@@ -35,7 +35,7 @@ class PlanCall:
         self._gauges = gauges[name]
 
     async def call(self) -> Result | None:
-        """Begins the plan, or goes on after the pause before an executor's next try."""
+        """Begins the plan, or continues after the pause before an executor's next attempt."""
         turn, cache = self._turn, self._plan["cache"]
         data = await self._values.render(self._step.get("input"))
         way = turn.state.plan
@@ -51,7 +51,7 @@ class PlanCall:
         return await self._try(way, data, None)
 
     async def take(self, way: PlanState, ended: wire.Step, result: Result) -> Result | None:
-        """Goes on after the end of an executor's call."""
+        """Continues after the end of an executor's call."""
         turn, plan = self._turn, self._plan
         executor = plan["executors"][way.order[0]]
         is_fatal = _is_among(result, plan["fatal"])
@@ -94,7 +94,7 @@ class PlanCall:
                 await turn.call(executor["target"], data, delay_ms=delay_ms, timeout_ms=timeout_ms)
             except StepError as error:
                 last = error.result
-                del turn.notes[-1]  # A report has room for two notes of each executor.
+                del turn.notes[-1]  # A report has capacity for two notes of each executor.
                 self._give_up(way, b"plan_executor_exhausted", has_failed=True)
                 continue
             turn.note(b"awaiting_action", executor["target"]["function"])

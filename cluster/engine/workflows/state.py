@@ -48,7 +48,7 @@ class FanState:
     """Ends up to this `order` have been dealt with."""
     begun: int = 0
     calls: dict[int, list[int]] = field(default_factory=dict)
-    """By the number of an open call: its item, its failed tries, and when the first began."""
+    """By the number of an open call: its item, its failed attempts, and when the first began."""
     again: list[list[int]] = field(default_factory=list)
     """The same of items that are to be called again."""
 

@@ -228,7 +228,7 @@ class WorkflowTask:
         return ms
 
     def retry_ms(self, rule: Retry | None, tries: int, spent_ms: int) -> int | None:
-        """The pause after so many failed tries; None if there is no further one."""
+        """The pause after so many failed attempts; None if there is no further one."""
         if rule is None or tries >= rule["attempts"]:
             return None
         ms = self.backoff_ms(rule, tries - 1)

@@ -295,7 +295,7 @@ def _wake_next(work: GroupUpdate) -> None:
 
 
 def _refuse(work: GroupUpdate, choice: DeliverySelection) -> Result:
-    """Refuses a read whose first record does not fit in an answer, and wakes another consumer,
+    """Refuses a read whose first record does not fit in a response, and wakes another consumer,
     which may accept larger ones."""
     refused = choice.refused
     choice.refuse()

@@ -47,7 +47,7 @@ MemberCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes]
 """Join or leave: namespace, stream, group, consumer"""
 GroupReadCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes, int, int, int]
 """namespace, stream, group, consumer, limit, what to wait for if there is nothing, maximum bytes of
-the answer"""
+the response"""
 Ids: TypeAlias = tuple[tuple[int, int], ...]
 AckCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes, Ids]
 """namespace, stream, group, consumer, ids"""
@@ -67,4 +67,4 @@ ClaimCommand: TypeAlias = tuple[
     int, int, int, int, bytes, bytes, bytes, bytes, int, int, int, int, int
 ]
 """namespace, stream, group, consumer, min_idle_ms, the first id in two parts, limit, maximum bytes
-of the answer"""
+of the response"""

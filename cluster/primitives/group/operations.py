@@ -267,7 +267,7 @@ GROUP_OPERATIONS = (
     on_stream(
         "read",
         queries.GROUP_DLQ_LIST,
-        # namespace, stream, group, first id, limit, maximum bytes of the answer
+        # namespace, stream, group, first id, limit, maximum bytes of the response
         (ANY_BYTES, ANY_BYTES, ANY_BYTES, ANY_INT, ANY_INT, ANY_INT, ANY_INT),
         queries.dead_letters,
         _list_arguments,
@@ -275,7 +275,7 @@ GROUP_OPERATIONS = (
     on_stream(
         "read",
         queries.GROUP_PENDING,
-        # namespace, stream, group, consumer (may be empty), maximum bytes of the answer
+        # namespace, stream, group, consumer (may be empty), maximum bytes of the response
         (ANY_BYTES, ANY_BYTES, ANY_BYTES, ANY_BYTES, ANY_INT),
         queries.pending,
         _pending_arguments,

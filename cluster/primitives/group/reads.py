@@ -1,4 +1,4 @@
-"""Reads of groups, and the records of their answers."""
+"""Reads of groups, and the records of their responses."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class _StreamAndGroup(NamedTuple):
 
 
 def expand(txn: ReadTransaction, result: Result) -> Result:
-    """The answer to a read or claim: `(0, stream name, records)`; for a claim also the id to
+    """The response to a read or claim: `(0, stream name, records)`; for a claim also the id to
     continue from, None at the end. From level 5 on, each record also has its token and lane.
 
     Records that were trimmed or deleted since are left out. The result stored for this sequence
@@ -176,7 +176,7 @@ def dead_letters(
     max_bytes: int,
     stamp_ms: int = 0,
 ) -> Result:
-    """Dead letters by id, in the form of a claim's answer."""
+    """Dead letters by id, in the form of a claim's response."""
     found = _find(txn, names, stamp_ms)
     if found is None:
         return 0, names[1], (), None

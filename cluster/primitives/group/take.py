@@ -7,10 +7,10 @@ slot; when too many are parked, the group waits. Whenever the last lease in a sl
 slot is free. A claim takes over a slot if all leased entries in it may be claimed; those that the
 claim does not return become due for the claiming consumer.
 
-A record that is too large for an answer to the client counts as a failure of this consumer, and the
-read goes on behind it; only if it finds nothing else, it is refused. In a lane the record becomes a
-dead letter, as nothing behind it could be delivered otherwise. (Up to level 4, a read is refused
-that begins with such a record.)
+A record that is too large for a response to the client counts as a failure of this consumer, and
+the read continues behind it; only if it finds nothing else, it is refused. In a lane the record
+becomes a dead letter, as nothing behind it could be delivered otherwise. (Up to level 4, a read is
+refused that begins with such a record.)
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def take_range(work: GroupUpdate, consumer: bytes, limit: int, max_bytes: int) -
 
 
 def _following(work: GroupUpdate, limit: int, room: PageBudget) -> list[RecordHeader]:
-    """The records after the cursor that fit in an answer; none if one is too large for any."""
+    """The records after the cursor that fit in a response; none if one is too large for any."""
     heads: list[RecordHeader] = []
     after = work.group.cursor
     while len(heads) < limit:
@@ -160,7 +160,7 @@ class DeliverySelection:
                 if not self._forget(of, slot, entry):
                     return False
             elif entry is not None and work.is_spent(entry):
-                if not self._bury(of, entry):
+                if not self._dead_letter(of, entry):
                     return False
             elif not self._take(get_head(work.context.txn, work.stream.stream_id, of), slot, entry):
                 return False
@@ -216,7 +216,7 @@ class DeliverySelection:
                 continue
             is_gone = work.is_gone(of)
             if is_gone or (not has_it and work.is_spent(entry)):
-                if not (self._claim_gone(of, entry) if is_gone else self._bury(of, entry)):
+                if not (self._claim_gone(of, entry) if is_gone else self._dead_letter(of, entry)):
                     return of
                 continue
             head = get_head(work.context.txn, work.stream.stream_id, of)
@@ -236,11 +236,11 @@ class DeliverySelection:
         if self._gone:
             self._drop_gone()
         for of, entry in self._spent:
-            if not work.may_bury():
+            if not work.may_dead_letter():
                 # The remaining ones stay due: another read continues with them.
                 work.context.touch(work.topic, 1)
                 break
-            work.bury(of, entry)
+            work.dead_letter(of, entry)
         if self._moved is not None:
             self._release(self._moved)
         packed = [self._lease(taken) for taken in self.taken]
@@ -272,7 +272,7 @@ class DeliverySelection:
 
     @property
     def refused(self) -> bytes | None:
-        """The error message when not even the first record fits in an answer."""
+        """The error message when not even the first record fits in a response."""
         return self._refusal(self.taken[0].head) if self.taken else None
 
     @property
@@ -329,7 +329,7 @@ class DeliverySelection:
             return due + parked < PARKED_MAX
         return parked < PARKED_MAX and due + parked < PARKED_LATER_MAX
 
-    def _bury(self, of: Id, entry: Entry) -> bool:
+    def _dead_letter(self, of: Id, entry: Entry) -> bool:
         self._spent.append((of, entry))
         return len(self._spent) < DEAD_LETTERS_MAX
 

@@ -392,8 +392,8 @@ class GroupUpdate:
     def condemn(self, of: Id, entry: Entry, waiting: int = DEAD) -> None:
         """Makes a dead letter of the record: now, or with a later log entry if this one has copied
         enough. The record is `waiting` (a state) until then."""
-        if self.may_bury():
-            self.bury(of, entry)
+        if self.may_dead_letter():
+            self.dead_letter(of, entry)
         else:
             self.hold(of, entry, waiting, 0)
 
@@ -404,11 +404,11 @@ class GroupUpdate:
         has_letters = self._can_copy or self.context.level >= 5
         return has_letters and 0 < self.group.max_deliver <= entry.counted
 
-    def may_bury(self) -> bool:
+    def may_dead_letter(self) -> bool:
         """Whether this command and this log entry may copy one more dead letter."""
         return self._letters > 0 and self.context.letters_room > 0
 
-    def bury(self, of: Id, entry: Entry) -> None:
+    def dead_letter(self, of: Id, entry: Entry) -> None:
         """Makes a dead letter of the record: copies it to the dead letter stream, and remembers its
         entry."""
         self._letters -= 1

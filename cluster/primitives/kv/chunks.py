@@ -16,7 +16,7 @@ from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.retained_versions import CHUNKED, STRING
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
-from cluster.state.yield_points import NO_RESTS, YieldPoints
+from cluster.state.yield_points import NO_YIELD_POINTS, YieldPoints
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -71,7 +71,7 @@ def write(
     context: Context,
     stored: Record | None,
     value: bytes,
-    rests: YieldPoints,
+    yield_points: YieldPoints,
     *,
     skips_zeros: bool = False,
 ) -> Chunks:
@@ -83,7 +83,7 @@ def write(
         chunks = Chunks(_HEAD.pack(context.new_id().to_bytes(ID_BYTES, "big"), 0, 0))
     chunks.rows = 0
     for index in range(_count(max(chunks.length, len(value)))):
-        rests.step(4)
+        yield_points.step(4)
         chunk = value[index * CHUNK_BYTES : (index + 1) * CHUNK_BYTES]
         if chunk and not (skips_zeros and chunk == _ZEROS):
             chunks.put(context, index, chunk, is_new=True)
@@ -97,11 +97,13 @@ def split_if_large(context: Context, record: Record) -> None:
     """For the record of an import or a restore, before it is stored. A sparse one stays so."""
     is_large = record.kind == STRING and len(record.value) > WHOLE_BYTES_MAX
     if is_large and context.level >= CHUNKED_STRINGS:
-        record.head = write(context, None, record.value, NO_RESTS, skips_zeros=True).head()
+        record.head = write(context, None, record.value, NO_YIELD_POINTS, skips_zeros=True).head()
         record.kind, record.value = CHUNKED, b""
 
 
-def whole(txn: ReadTransaction, record: Record, rests: YieldPoints = NO_RESTS) -> Record:
+def whole(
+    txn: ReadTransaction, record: Record, yield_points: YieldPoints = NO_YIELD_POINTS
+) -> Record:
     """A chunked string as an ordinary one, and any other record as it is. The result must not stand
     for the stored record in a change, which would leave the chunks behind."""
     if record.kind != CHUNKED:
@@ -110,7 +112,7 @@ def whole(txn: ReadTransaction, record: Record, rests: YieldPoints = NO_RESTS) -
     parts: list[bytes] = []
     rows = 0
     for index in range(_count(chunks.length)):
-        rests.step(2)
+        yield_points.step(2)
         nbytes = min(CHUNK_BYTES, chunks.length - index * CHUNK_BYTES)
         chunk = chunks.get(txn, index)
         if chunk:

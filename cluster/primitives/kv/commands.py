@@ -264,7 +264,7 @@ def store(
         history.erase(context, full, stored)
     elif stored is not None:
         kept = history.keep(context, full, stored)
-    elif context.graves.count:
+    elif context.tombstones.count:
         writes, kept = history.revive(context, full)
     revision = new_version(context, full)
     record = Record(
@@ -296,7 +296,7 @@ def remove(context: Context, full: bytes, record: Record) -> None:
     if context.one_revision:
         context.changed[full] = None
     else:
-        history.bury(context, full, record)
+        history.record_deletion(context, full, record)
     revision = context.next_revision()
     if not context.one_revision:
         context.recent.gone.add(revision, full)

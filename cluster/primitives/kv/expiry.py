@@ -93,7 +93,7 @@ class ExpiryIndex:
             account(context, full, record, None)
             keyspace.delete(txn, full)
             txn.delete(Table.EXPIRY, key)
-            history.bury(context, full, record, expired=True)
+            history.record_deletion(context, full, record, expired=True)
             if context.level >= 6:
                 # A change like a deletion, so that calls which watch keys learn of it.
                 context.recent.gone.add(context.next_revision(), full)

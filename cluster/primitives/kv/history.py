@@ -7,15 +7,15 @@ HISTORY has rows of two kinds, both under a digest of the full key:
     digest          the head of a deleted or expired key: its last version, and its grave number
 
 GRAVES has a row for each dead (deleted or expired) key, in order of death. A key that is created
-again continues its ring and loses its grave. Beyond a maximum number and age, graves and their
-rings are deleted. So a deletion is remembered for an hour (`DEAD_MS`), unless more than
+again continues its ring and loses its tombstone. Beyond a maximum number and age, tombstones and
+their rings are deleted. So a deletion is remembered for an hour (`DEAD_MS`), unless more than
 `DEAD_KEYS_MAX` (10,000) other keys of the partition die after it.
 
 Where history is bounded in bytes (see `bounds`), a key keeps the newest versions that fit, and
 counts them in its record. What a deleted key keeps must fit too, with its last value. All of them
 together keep `DEAD_BYTES_MAX`; beyond it the oldest lose their values. An expired key keeps none.
-Heads and graves stay for the same time nevertheless: a head without a value still has the number of
-the last version.
+Heads and tombstones stay for the same time nevertheless: a head without a value still has the
+number of the last version.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 _COUNT_BYTES, _ENTRY_BYTES = 4, 20
-"""Bytes of an answer beside the values: once, and for each version."""
+"""Bytes of a response beside the values: once, and for each version."""
 
 SMALL_BYTES: Final = UNIT_BYTES - VERSION_BYTES
 RING_BYTES: Final = RING * UNIT_BYTES
@@ -101,7 +101,9 @@ def keep(context: Context, full: bytes, record: Record) -> RetainedVersions | No
     return kept
 
 
-def bury(context: Context, full: bytes, record: Record, *, expired: bool = False) -> None:
+def record_deletion(
+    context: Context, full: bytes, record: Record, *, expired: bool = False
+) -> None:
     """Moves the last record of a deleted key to the history. Where that is bounded, an expired key
     keeps no value."""
     if is_system(full) or record.kind:
@@ -122,9 +124,9 @@ def bury(context: Context, full: bytes, record: Record, *, expired: bool = False
     number = context.new_id()
     last = Version(record.version, record.created_ms, value, record.counter)
     put_head(context.txn, digest, DeletedKeyHeader(writes, number, last, kept, has_value))
-    context.graves.add(context.txn, number, context.stamp_ms, (digest, writes), held)
+    context.tombstones.add(context.txn, number, context.stamp_ms, (digest, writes), held)
     if held is not None and has_value:
-        context.graves.empty_oldest(context.txn)
+        context.tombstones.empty_oldest(context.txn)
 
 
 def revive(context: Context, full: bytes) -> tuple[int, RetainedVersions | None]:
@@ -137,7 +139,7 @@ def revive(context: Context, full: bytes) -> tuple[int, RetainedVersions | None]
         return 0, None
     writes, number, last, kept, has_value = head
     txn.delete(_HISTORY, digest)
-    context.graves.remove(txn, number)
+    context.tombstones.remove(txn, number)
     if not has_value:
         return writes, NOTHING
     version, created_ms, value, counter = last
@@ -150,7 +152,7 @@ def erase(context: Context, full: bytes, stored: Record | None) -> None:
     """Deletes the history of a key that keeps none from now on; `stored` is its present record."""
     if stored is not None:
         writes, kept = stored.writes, stored.kept
-    elif context.graves.count:
+    elif context.tombstones.count:
         writes, kept = revive(context, full)
         writes += 1
     else:

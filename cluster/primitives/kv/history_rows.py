@@ -27,7 +27,9 @@ _new_digest: Final = blake2b(digest_size=_DIGEST_BYTES).copy
 _CRC_BYTES: Final = 4
 # version, with the mark of a counter, created_ms; the value follows
 _VERSION: Final = Struct("<QQ")
-_HEAD: Final = Struct("<QQQQ")  # writes with marks, grave, version, created_ms; the value follows
+_HEAD: Final = Struct(
+    "<QQQQ"
+)  # writes with marks, tombstone, version, created_ms; the value follows
 _VALUE_GONE: Final = 1 << 62
 """In the version of a head: the value is not kept."""
 SLOTS: Final = [bytes((slot,)) for slot in range(RING)]
@@ -49,7 +51,7 @@ class DeletedKeyHeader(NamedTuple):
     """The last version of a dead key, and its history. `has_value`: the value is still kept."""
 
     writes: int
-    grave: int
+    tombstone: int
     last: Version
     kept: RetainedVersions | None
     has_value: bool
@@ -119,10 +121,10 @@ def read_head(txn: ReadTransaction, digest: bytes) -> DeletedKeyHeader | None:
 
 def put_head(txn: WriteTransaction, digest: bytes, head: DeletedKeyHeader) -> None:
     """Stores the head of a dead key."""
-    writes, grave, last, kept, has_value = head
+    writes, tombstone, last, kept, has_value = head
     version = last.version if has_value else last.version | _VALUE_GONE
     marked, value = add_marks(writes, last.value if has_value else b"", kept, counter=False)
-    body = _HEAD.pack(marked, grave, version | COUNTER * last.counter, last.created_ms) + value
+    body = _HEAD.pack(marked, tombstone, version | COUNTER * last.counter, last.created_ms) + value
     txn.put(_HISTORY, digest, seal(digest, body))
 
 

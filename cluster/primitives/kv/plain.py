@@ -31,7 +31,7 @@ def put_plain(context: Context, full: bytes, row: bytes | None, value: bytes) ->
         return 0
     txn, writes = context.txn, 0
     if row is None:
-        if context.graves.count:
+        if context.tombstones.count:
             return 0
     else:
         bounds = context.bounds

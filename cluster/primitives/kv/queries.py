@@ -29,7 +29,7 @@ _UNRESOLVED = -1
 
 
 def marked(version: int, *, counter: bool) -> int:
-    """A version in an answer of a partition: that of a counter has the highest bit."""
+    """A version in a response of a partition: that of a counter has the highest bit."""
     return version | COUNTER if counter else version
 
 

@@ -1,4 +1,4 @@
-"""Graves: which keys died, in order of death, and what they still keep."""
+"""Tombstones: which keys died, in order of death, and what they still keep."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ DEAD_MS = 3_600_000
 DEAD_BYTES_MAX = 1 << 20
 """What all dead keys of a partition keep, where history is bounded in bytes."""
 ROWS_PER_ENTRY = 256
-ROWS_PER_GRAVE = RING + 2
-"""Limits on history rows that one log entry deletes: a base, and so many for each grave that it
-adds. This is the most that a grave can have, so the backlog does not grow."""
+ROWS_PER_TOMBSTONE = RING + 2
+"""Limits on history rows that one log entry deletes: a base, and so many for each tombstone that it
+adds. This is the most that a tombstone can have, so the backlog does not grow."""
 
 _NEVER_MS: Final = 2**64
-_GRAVE_KEY = Struct(">Q")
-_GRAVE = Struct("<Q16sQ")  # died_ms, digest, writes
+_TOMBSTONE_KEY = Struct(">Q")
+_TOMBSTONE = Struct("<Q16sQ")  # died_ms, digest, writes
 _HELD = Struct("<BQ")  # earlier versions, and the bytes of all; only where history is bounded
 _BYTES = Struct("<Q")
 _BYTES_ROW = b"graves"
@@ -58,14 +58,15 @@ class Tombstones:
         self.nbytes = 0
         self._stored_bytes = 0
         self._full: deque[bytes] | None = None
-        """Graves with values that count, in their order, and some that had; None: not read yet."""
+        """Tombstones with values that count, in their order, and some that had; None: not read
+        yet."""
         self.count = 0
         """Number of dead keys. While it is 0, a new key has no history to look for."""
         self._due_ms = _NEVER_MS
 
     @property
     def due_ms(self) -> int:
-        """No grave has to be deleted before this time, unix milliseconds."""
+        """No tombstone has to be deleted before this time, unix milliseconds."""
         return 0 if self.count > DEAD_KEYS_MAX else self._due_ms
 
     def load(self, txn: ReadTransaction, count: int) -> None:
@@ -74,7 +75,7 @@ class Tombstones:
         self._added = 0
         self._due_ms = _NEVER_MS
         for key, row in txn.scan(_GRAVES, b""):
-            self._due_ms = _decode_grave(key, row).died_ms + DEAD_MS
+            self._due_ms = _decode_tombstone(key, row).died_ms + DEAD_MS
             break
         stored = txn.get(Table.META, _BYTES_ROW)
         self.nbytes = 0
@@ -101,10 +102,10 @@ class Tombstones:
         dead: tuple[bytes, int],
         held: tuple[int, int] | None = None,
     ) -> None:
-        """Adds the grave of a deleted or expired key; `dead` is its digest and number of writes.
-        `held`: its earlier versions, and the bytes that it keeps, if they are counted."""
-        key = _GRAVE_KEY.pack(number)
-        body = _GRAVE.pack(died_ms, *dead)
+        """Adds the tombstone of a deleted or expired key; `dead` is its digest and number of
+        writes. `held`: its earlier versions, and the bytes that it keeps, if they are counted."""
+        key = _TOMBSTONE_KEY.pack(number)
+        body = _TOMBSTONE.pack(died_ms, *dead)
         if held is not None:
             body += _HELD.pack(*held)
             self.nbytes += held[1]
@@ -116,14 +117,14 @@ class Tombstones:
         self._due_ms = min(self._due_ms, died_ms + DEAD_MS)
 
     def remove(self, txn: WriteTransaction, number: int) -> None:
-        """Removes the grave of a key that exists again. Raises `CorruptState` when it is
+        """Removes the tombstone of a key that exists again. Raises `CorruptState` when it is
         missing."""
-        key = _GRAVE_KEY.pack(number)
+        key = _TOMBSTONE_KEY.pack(number)
         row = txn.get(_GRAVES, key)
         if row is None:
             raise corrupt(_GRAVES, key, "the tombstone of a deleted key is missing")
         txn.delete(_GRAVES, key)
-        self.nbytes -= _decode_grave(key, row).nbytes
+        self.nbytes -= _decode_tombstone(key, row).nbytes
         self.count -= 1
 
     def empty_oldest(self, txn: WriteTransaction) -> None:
@@ -132,7 +133,7 @@ class Tombstones:
         while self.nbytes > DEAD_BYTES_MAX:
             if self._full is None:
                 rows = txn.scan(_GRAVES, b"")
-                self._full = deque(key for key, row in rows if _decode_grave(key, row).nbytes)
+                self._full = deque(key for key, row in rows if _decode_tombstone(key, row).nbytes)
             if not self._full:
                 raise corrupt(
                     Table.META,
@@ -143,51 +144,51 @@ class Tombstones:
             row = txn.get(_GRAVES, key)
             if row is None:
                 continue  # The key exists again, or was forgotten.
-            grave = _decode_grave(key, row)
-            forget(txn, grave.digest, grave.writes, grave.earlier)
-            empty_head(txn, grave.digest)
-            emptied = _GRAVE.pack(*grave[:3]) + _HELD.pack(0, 0)
+            tombstone = _decode_tombstone(key, row)
+            forget(txn, tombstone.digest, tombstone.writes, tombstone.earlier)
+            empty_head(txn, tombstone.digest)
+            emptied = _TOMBSTONE.pack(*tombstone[:3]) + _HELD.pack(0, 0)
             txn.put(_GRAVES, key, seal(key, emptied))
-            self.nbytes -= grave.nbytes
+            self.nbytes -= tombstone.nbytes
 
     def defer(self) -> None:
         """Ends a log entry without `collect`. Its budget is not stored, so it must lapse."""
         self._added = 0
 
     def collect(self, txn: WriteTransaction, stamp_ms: int) -> None:
-        """Deletes the oldest graves, if they are too many or too old; called at the end of each log
-        entry."""
+        """Deletes the oldest tombstones, if they are too many or too old; called at the end of each
+        log entry."""
         added, self._added = self._added, 0
         if not self.count:
             self._due_ms = _NEVER_MS
             return
         if stamp_ms < self._due_ms and self.count <= DEAD_KEYS_MAX:
             return
-        room = ROWS_PER_ENTRY + ROWS_PER_GRAVE * added
+        room = ROWS_PER_ENTRY + ROWS_PER_TOMBSTONE * added
         excess = self.count - DEAD_KEYS_MAX
         due: list[tuple[bytes, Tombstone]] = []
         self._due_ms = _NEVER_MS
         for key, row in txn.scan(_GRAVES, b""):
-            grave = _decode_grave(key, row)
-            if room <= 0 or (len(due) >= excess and grave.died_ms + DEAD_MS > stamp_ms):
-                self._due_ms = grave.died_ms + DEAD_MS
+            tombstone = _decode_tombstone(key, row)
+            if room <= 0 or (len(due) >= excess and tombstone.died_ms + DEAD_MS > stamp_ms):
+                self._due_ms = tombstone.died_ms + DEAD_MS
                 break
-            due.append((key, grave))
-            room -= 2 + grave.earlier
-        for key, grave in due:
-            if not txn.delete(_HISTORY, grave.digest):
+            due.append((key, tombstone))
+            room -= 2 + tombstone.earlier
+        for key, tombstone in due:
+            if not txn.delete(_HISTORY, tombstone.digest):
                 raise corrupt(
-                    _HISTORY, grave.digest, "the history header of a deleted key is missing"
+                    _HISTORY, tombstone.digest, "the history header of a deleted key is missing"
                 )
-            forget(txn, grave.digest, grave.writes, grave.earlier)
+            forget(txn, tombstone.digest, tombstone.writes, tombstone.earlier)
             txn.delete(_GRAVES, key)
-            self.nbytes -= grave.nbytes
+            self.nbytes -= tombstone.nbytes
         self.count -= len(due)
 
 
-def _decode_grave(key: bytes, row: bytes) -> Tombstone:
+def _decode_tombstone(key: bytes, row: bytes) -> Tombstone:
     body = unseal(_GRAVES, key, row)
-    died_ms, digest, writes = _GRAVE.unpack_from(body)
-    if len(body) == _GRAVE.size:
+    died_ms, digest, writes = _TOMBSTONE.unpack_from(body)
+    if len(body) == _TOMBSTONE.size:
         return Tombstone(died_ms, digest, writes, earlier_of(writes, None), 0)
-    return Tombstone(died_ms, digest, writes, *_HELD.unpack_from(body, _GRAVE.size))
+    return Tombstone(died_ms, digest, writes, *_HELD.unpack_from(body, _TOMBSTONE.size))

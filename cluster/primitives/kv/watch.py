@@ -8,7 +8,7 @@ replica that leads can continue it:
     listed   the last key of the present pass over all keys; None: all of them
     since    it knows the keys after `listed` as of this revision; 0: not at all
 
-An answer has the newest state of each changed key. What was written comes from the latest changes
+A response has the newest state of each changed key. What was written comes from the latest changes
 (`cluster.state.recent`). If they do not reach back far enough, a pass over the keys finds what has
 a newer version. Deleted keys cannot be found that way: then the caller is told that changes were
 lost, and gets all present keys again.
@@ -182,7 +182,7 @@ def _read_recent(
 def _read_on(
     view: View, asked: _Watch, place: WatchCursor, prefix: bytes, room: int
 ) -> tuple[list[Change], bytes | None]:
-    """Goes on with the pass over all keys: those with a version after `since`, and the last key
+    """Continues with the pass over all keys: those with a version after `since`, and the last key
     read; None at the end."""
     head = asked.namespace + b"\x00"
     skip, listed = len(head), place.listed or b""

@@ -18,7 +18,7 @@ from cluster.primitives.queue.deletion import take_last
 from cluster.primitives.queue.limits import refuse_items
 from cluster.primitives.queue.messages import LEASED, READY, Body, Message
 from cluster.primitives.queue.moves import (
-    bury,
+    dead_letter,
     finish,
     give_back,
     hold,
@@ -155,7 +155,7 @@ def nack(context: Context, command: NackCommand) -> Result:
         if message is None:
             continue
         if to_dead_letter:
-            bury(context, queue, message)
+            dead_letter(context, queue, message)
         else:
             give_back(context, full, queue, message, 0)
     context.queues.changed(full, queue)

@@ -26,7 +26,7 @@ BatchItem: TypeAlias = tuple[bytes, int, int, bytes | None]
 EnqueueBatchCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, tuple[BatchItem, ...]]
 """namespace, queue, items"""
 DequeueCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int, int | None, int]
-"""namespace, queue, count, visibility_ms (None: the queue's), maximum bytes of the answer"""
+"""namespace, queue, count, visibility_ms (None: the queue's), maximum bytes of the response"""
 SequencesCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, tuple[int, ...]]
 """Acknowledge, or requeue dead letters: namespace, queue, sequences"""
 NackCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, tuple[int, ...], int]

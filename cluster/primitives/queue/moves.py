@@ -136,7 +136,7 @@ def give_back(context: Context, full: bytes, queue: Queue, message: Message, del
     if message.attempts < queue.max_attempts:
         release(context, full, queue, message, delay_ms)
     else:
-        bury(context, queue, message)
+        dead_letter(context, queue, message)
 
 
 def pause_after(queue: Queue, message: Message) -> int:
@@ -144,7 +144,7 @@ def pause_after(queue: Queue, message: Message) -> int:
     return pause_ms(queue.retries, message.attempts, message.sequence, message.deliveries)
 
 
-def bury(context: Context, queue: Queue, message: Message) -> None:
+def dead_letter(context: Context, queue: Queue, message: Message) -> None:
     """Makes a message a dead letter, and discards the oldest one if there are too many."""
     queue.last_death += 1
     message.state = DEAD

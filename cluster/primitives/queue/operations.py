@@ -172,7 +172,7 @@ _VISIBILITY = Number(1, 2**32 - 1, optional=True)
 _REPORT = (U64, U32, Number(0, max(Outcome)), Number(0, 2**32 - 1, optional=True))
 _DELIVERY = Number(DELIVERY_LEASE, DELIVERY_CONSUME, optional=True)
 _PAGE: Layout = (ANY_BYTES, ANY_BYTES, ANY_INT, ANY_INT)
-"""namespace, queue, count, maximum bytes of the answer"""
+"""namespace, queue, count, maximum bytes of the response"""
 _LIST_AT = 6
 """Index of the sequences, items or count in a command."""
 

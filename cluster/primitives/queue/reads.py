@@ -1,6 +1,6 @@
-"""Reads of queues, and the messages of their answers.
+"""Reads of queues, and the messages of their responses.
 
-A message of an answer is `(sequence, payload, enqueued_at_ms, attempts, priority)`. That of a
+A message of a response is `(sequence, payload, enqueued_at_ms, attempts, priority)`. That of a
 dequeue has the token of the delivery behind them, from level 5 on.
 """
 
@@ -30,16 +30,16 @@ Listed: TypeAlias = tuple[bytes, int, int, int, int, int]
 """name, ready, delayed, leased, dead, delivery"""
 
 PAGE_BYTES_MAX: Final = 1 << 20
-"""Maximum bytes of one answer, unless its first message is larger."""
+"""Maximum bytes of one response, unless its first message is larger."""
 LOOKED_MAX = 10_000
 """Messages that a look examines if they are too large for the client."""
 _COUNT_BYTES: Final = 4
 _MESSAGE_OVERHEAD_BYTES: Final = 25
-"""Bytes of an answer beside the payloads: once, and for each message."""
+"""Bytes of a response beside the payloads: once, and for each message."""
 
 
 def choose(messages: Iterable[Message], count: int, page_bytes: int) -> list[Message]:
-    """The first messages, as many as fit in an answer, but at least one."""
+    """The first messages, as many as fit in a response, but at least one."""
     chosen: list[Message] = []
     room = page_bytes - _COUNT_BYTES
     for message in messages:
@@ -62,7 +62,7 @@ def refuse_large(chosen: list[Message], max_bytes: int) -> Result | None:
 
 
 def only_fitting(messages: Iterable[Message], max_bytes: int) -> Iterator[Message]:
-    """Without those that are too large for an answer to the client."""
+    """Without those that are too large for a response to the client."""
     for each in messages:
         if _fits(each, max_bytes):
             yield each
@@ -73,7 +73,7 @@ def _fits(message: Message, max_bytes: int) -> bool:
 
 
 def expand(txn: ReadTransaction, result: tuple[Any, ...]) -> Result:
-    """The answer to a successful dequeue: `(0, messages)`.
+    """The response to a successful dequeue: `(0, messages)`.
 
     Messages that were acknowledged or purged since are left out. The result stored for this
     sequence number may belong to another command; it is returned unchanged.

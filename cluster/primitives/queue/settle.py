@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.queue.moves import (
-    bury,
+    dead_letter,
     find,
     finish,
     give_back,
@@ -89,7 +89,7 @@ def _apply(context: Context, full: bytes, queue: Queue, message: Message, report
     if outcome == Outcome.DONE:
         finish(context, queue, message)
     elif outcome == Outcome.DEAD:
-        bury(context, queue, message)
+        dead_letter(context, queue, message)
     elif outcome == Outcome.HELD:
         at_ms = context.stamp_ms + (queue.visibility_ms if ms is None else ms)
         hold(context, queue, message, LEASED, at_ms)

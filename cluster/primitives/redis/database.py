@@ -26,7 +26,7 @@ from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchEr
 from cluster.primitives.redis.seeded_random import SeededRandom
 from cluster.primitives.redis.topics import count_of, note_growth
 from cluster.primitives.view import ClockBehindError
-from cluster.state.yield_points import NO_RESTS, PART, YieldPoints
+from cluster.state.yield_points import NO_YIELD_POINTS, PART, YieldPoints
 from flo.wire.messages.redis import ATOMIC, RESP3, TAG, TAGGED
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ _ELEMENT_BYTES: Final = 128
 """About the memory of an element's objects."""
 _MISSING: Final = 1 << 61
 """In what WATCH notes of a key: it is missing, and the rest is the partition's revision."""
-_READS_WITH_DICE: Final = count()
+_RANDOM_READS: Final = count()
 _BEFORE_TAGGED: Final = b"\x00" + TAG
 
 
@@ -83,13 +83,13 @@ class Database:
         "prefix",
         "reserved",
         "resp3",
-        "rests",
         "revision",
         "scripting",
         "searches",
         "txn",
         "value_bytes_max",
         "words_fit",
+        "yield_points",
     )
 
     def __init__(
@@ -105,7 +105,7 @@ class Database:
         self.level = FIRST
         """Of the partition."""
         self.limits = SMALL
-        self.rests = NO_RESTS
+        self.yield_points = NO_YIELD_POINTS
         self.revision = 0
         """Of the partition, in a read."""
         self.value_bytes_max = 0
@@ -151,7 +151,7 @@ class Database:
 
     def read_in(self, view: View) -> None:
         self.set_level(view.level)
-        self.rests = view.rests
+        self.yield_points = view.yield_points
 
     def write_in(self, context: Context, size_limits: int, packed: bytes = b"") -> None:
         """`packed` has all the commands that will run, if they are known. For `size_limits`, see
@@ -162,7 +162,7 @@ class Database:
         self.words_fit = 0 < len(packed) <= value_bytes_max
         self.context = context
         self.set_level(context.level)
-        self.rests = context.rests
+        self.yield_points = context.yield_points
         self.txn = context.txn
         self.may_be_flushed = context.is_sweeping
         self.value_bytes_max = value_bytes_max
@@ -173,7 +173,7 @@ class Database:
         self._has_written = True
         self.changes += 1
         if not self.changes & 63:
-            self.rests.step(64)
+            self.yield_points.step(64)
         return self.context
 
     # --- limits ---
@@ -181,11 +181,11 @@ class Database:
     def spend(self, elements: int, nbytes: int) -> None:
         self.elements += elements
         self.nbytes += nbytes
-        limits, rests = self.limits, self.rests
-        rests.meter.nbytes += nbytes + _ELEMENT_BYTES * elements
-        rests.left -= 1 + (nbytes >> 12)
-        if rests.left < 0:
-            rests.offer()
+        limits, yield_points = self.limits, self.yield_points
+        yield_points.meter.nbytes += nbytes + _ELEMENT_BYTES * elements
+        yield_points.left -= 1 + (nbytes >> 12)
+        if yield_points.left < 0:
+            yield_points.offer()
         if self._memory_max and (self.is_atomic or not self._has_written):
             memory = self.nbytes + self.reserved + ELEMENT_MEMORY * self.elements
             if memory > self._memory_max:
@@ -210,16 +210,16 @@ class Database:
             self.spend(0, WRITE_COST * CHUNK_BYTES)
 
     def step(self, count: int = 1) -> None:
-        """Notes steps of a loop that no limit counts. Like `spend`, it may rest."""
-        self.rests.step(count)
+        """Notes steps of a loop that no limit counts. Like `spend`, it may yield."""
+        self.yield_points.step(count)
 
     def each(self, items: Sequence[_T]) -> Iterable[_T]:
         """The items, for a loop that is to take a `step` with each."""
-        return items if len(items) <= PART else _stepping(items, self.rests)
+        return items if len(items) <= PART else _stepping(items, self.yield_points)
 
     def check_reply(self, nbytes: int) -> None:
         self.limits.check_reply(nbytes)
-        self.rests.meter.at_least(nbytes)
+        self.yield_points.meter.at_least(nbytes)
 
     def take_work(self) -> int:
         """Starts the limits anew; returns the work so far, in elements."""
@@ -244,10 +244,10 @@ class Database:
     def find(self, key: bytes) -> Record | None:
         stored = self._last_stored if key is self._last_key else self._record_of(key)
         if stored is None:
-            rests = self.rests
-            rests.left -= 1
-            if rests.left < 0:
-                rests.offer()
+            yield_points = self.yield_points
+            yield_points.left -= 1
+            if yield_points.left < 0:
+                yield_points.offer()
             return None
         self.spend(0, len(stored.value))
         at_ms = stored.expires_at_ms
@@ -268,7 +268,7 @@ class Database:
         if record.kind != CHUNKED:
             return record
         self.spend(0, chunks.length_of(record))
-        return chunks.whole(self.txn, record, self.rests)
+        return chunks.whole(self.txn, record, self.yield_points)
 
     def may_chunk(self, old: Record | None, nbytes: int, whole_max: int) -> bool:
         """Whether a string of this length is stored in chunks. Those have no history, so in a
@@ -300,13 +300,16 @@ class Database:
         full = self._last_full
         context = self.writing()
         self.nbytes += WRITE_COST * len(value)
-        self.rests.meter.nbytes += WRITE_COST * len(value)
+        self.yield_points.meter.nbytes += WRITE_COST * len(value)
         if self.is_atomic:  # After a change, only a transaction has limits.
             self.spend(0, 0)
         if kind <= STRING:  # Other namespaces keep the history that they are set to.
             kind = STRING if self.is_tagged else 0
             if len(value) > WHOLE_BYTES_MAX and self.may_chunk(stored, len(value), WHOLE_BYTES_MAX):
-                kind, value = CHUNKED, chunks.write(context, stored, value, self.rests).head()
+                kind, value = (
+                    CHUNKED,
+                    chunks.write(context, stored, value, self.yield_points).head(),
+                )
                 if self._set_strings is None:
                     self._set_strings = set()
                 self._set_strings.add(value[:ID_BYTES])
@@ -325,7 +328,7 @@ class Database:
         ids, old_id = self._set_strings, old.head[:ID_BYTES]
         if ids is not None and old_id in ids and old_id != new_head[:ID_BYTES]:
             ids.remove(old_id)
-            chunks.write(context, old, b"", self.rests)
+            chunks.write(context, old, b"", self.yield_points)
 
     def put_head(self, key: bytes, head: bytes, expires_at_ms: int, kind: int, gained: int) -> None:
         """As `put`. If only the elements of a collection have changed, its record is *held* in
@@ -431,17 +434,17 @@ class Database:
         self.spend(0, pattern.effort * len(text))
         return pattern.matches(text)
 
-    def dice(self) -> SeededRandom:
+    def rng(self) -> SeededRandom:
         """In a log entry all replicas draw the same."""
         if self.draw >= 0:
             return SeededRandom(b"%d effect %d" % (self.now_ms, self.draw))
-        number = next(_READS_WITH_DICE) if self.context is None else self.context.new_id()
+        number = next(_RANDOM_READS) if self.context is None else self.context.new_id()
         return SeededRandom(b"%d %d" % (self.now_ms, number))
 
 
-def _stepping(items: Sequence[_T], rests: YieldPoints) -> Iterator[_T]:
+def _stepping(items: Sequence[_T], yield_points: YieldPoints) -> Iterator[_T]:
     for item in items:
-        rests.step()
+        yield_points.step()
         yield item
 
 

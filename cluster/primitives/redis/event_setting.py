@@ -45,7 +45,7 @@ def _get(db: Database, _words: Words) -> bytes:
 
 def _set(db: Database, words: Words) -> bytes:
     """The highest version stays, so all partitions agree after changes at the same time."""
-    if db.namespace != ENGINE:  # A request there needs its right in all namespaces.
+    if db.namespace != ENGINE:  # A request there needs its permission in all namespaces.
         raise CommandError("ERR this is no command for clients: use CONFIG SET")
     version, flags = at_least(1, words[1], "ERR invalid version"), flags_of(words[2])
     if (version, flags) > read_setting(db.txn):

@@ -55,7 +55,10 @@ _SMALL_PACKED_BYTES_MAX: Final = (3 << 20) + 64
 
 
 def _read(view: View, args: Sequence[object]) -> ReadResult:
-    commands, flags = running.decode(cast(bytes, args[2]), rests=view.rests), cast(int, args[1])
+    commands, flags = (
+        running.decode(cast(bytes, args[2]), yield_points=view.yield_points),
+        cast(int, args[1]),
+    )
     if commands is None:
         return running.MALFORMED
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
@@ -64,8 +67,8 @@ def _read(view: View, args: Sequence[object]) -> ReadResult:
     if db.is_tagged and len(commands) > 1:
         db.may_be_flushed = flushed_at(view.txn, db.prefix) >= 0
     if flags & SCRIPTED:
-        watch = Stopwatch(SECONDS, view.rests.offer, view.rests.meter)
-        db.rests = YieldPoints(watch.rest, watch.meter)
+        watch = Stopwatch(SECONDS, view.yield_points.offer, view.yield_points.meter)
+        db.yield_points = YieldPoints(watch.rest, watch.meter)
         db.scripting = ScriptCalls(watch, db.limits, view.partition, view.partition_count)
     if not db.is_atomic:
         return running.run_pipeline(db, commands)
@@ -81,7 +84,7 @@ def _write(context: Context, command: WriteCommand) -> Result:
         return running.NOT_YET
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
     db.write_in(context, size_limits, packed)
-    commands = running.decode(packed, db.limits.commands, db.rests)
+    commands = running.decode(packed, db.limits.commands, db.yield_points)
     if commands is None:
         return running.MALFORMED
     if not running.is_here(db, commands, context):
@@ -107,13 +110,13 @@ def _transaction(
         if db.has_changed(key, version):
             return running.CHANGED
     below = context.txn
-    db.txn = overlay = Overlay(below, db.rests)
+    db.txn = overlay = Overlay(below, db.yield_points)
     with context.as_one(overlay):
         replies = running.run_all(db, commands)
         for full in context.changed:
             db.step(2)
             keep_history(context, full, keyspace.get(below, full))
-    overlay.write_to(below, db.rests)
+    overlay.write_to(below, db.yield_points)
     return 0, REPLIES, replies
 
 

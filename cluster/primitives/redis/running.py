@@ -11,7 +11,7 @@ from cluster.primitives.redis.replies import CommandError, TooMuchError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.state.commands import REPLIES
 from cluster.state.packing import unpack, unpack_arrays
-from cluster.state.yield_points import NO_RESTS, YieldPoints
+from cluster.state.yield_points import NO_YIELD_POINTS, YieldPoints
 from flo.wire.messages.redis import DATABASES, LARGE_COMMANDS_MAX, TAG
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason
@@ -28,7 +28,7 @@ PIPELINE_WORK_MAX: Final = 4096
 PIPELINE_BYTES_MAX: Final = 256 << 10
 """After this much work, or so many bytes of replies, a request begins no further command."""
 _LONG_BYTES: Final = 1 << 20
-"""A longer request is decoded with rests."""
+"""A longer request is decoded with yield points."""
 _JOINED: Final = b"\xdd\x00\x00\x00"
 
 NOT_YET: Final[Result] = (0, REPLIES, ())
@@ -50,7 +50,7 @@ def run_pipeline(db: Database, commands: tuple[Words, ...]) -> Result:
             name, row = words[0], None
         if row is None or row.is_sub:
             row = _row_of(db, words)
-        db.rests.position = len(replies)
+        db.yield_points.position = len(replies)
         reply = _run(db, row, words)
         replies.append(reply)
         work += 1 + db.take_work()
@@ -132,12 +132,12 @@ def undone(excess: TooMuchError) -> Result:
 
 
 def decode(
-    packed: bytes, most: int = LARGE_COMMANDS_MAX, rests: YieldPoints = NO_RESTS
+    packed: bytes, most: int = LARGE_COMMANDS_MAX, yield_points: YieldPoints = NO_YIELD_POINTS
 ) -> tuple[Words, ...] | None:
     """None for anything else than commands: Flo's own clients may send any bytes."""
     is_long = len(packed) > _LONG_BYTES
     try:
-        commands = unpack_arrays(packed, most, rests) if is_long else unpack(packed)
+        commands = unpack_arrays(packed, most, yield_points) if is_long else unpack(packed)
     except (ValueError, TypeError):
         return None
     if type(commands) is not tuple or not 0 < len(commands) <= most:
@@ -146,7 +146,7 @@ def decode(
         if type(words) is not tuple or not words:
             return None
         if is_long:
-            rests.step(1 + (len(words) >> 5))
+            yield_points.step(1 + (len(words) >> 5))
         for word in words:
             if type(word) is not bytes:
                 return None

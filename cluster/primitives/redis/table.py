@@ -1,4 +1,4 @@
-"""All Redis commands that run in a partition. The door adds those of the connection."""
+"""All Redis commands that run in a partition. The protocol handler adds those of the connection."""
 
 from __future__ import annotations
 

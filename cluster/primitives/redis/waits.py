@@ -1,4 +1,5 @@
-"""Blocking commands: a try that finds nothing has the result `EMPTY`, and is made again later."""
+"""Blocking commands: an attempt that finds nothing has the result `EMPTY`, and is made again
+later."""
 
 from __future__ import annotations
 
@@ -42,7 +43,7 @@ _NOTHING: Final[Result] = (EMPTY,)
 _NO_WAIT: Final = Wait(0, (), 0)
 _PUSHES: Final = frozenset((b"LPUSH", b"RPUSH", b"lpush", b"rpush"))
 _ANNOUNCED_BYTES_MAX: Final = 1 << 20
-"""To look through a longer request would cost more than the early tries save."""
+"""To look through a longer request would cost more than the early attempts save."""
 
 KNOWN_MAX: Final = 2048
 _KNOWN_BYTES_MAX: Final = 512
@@ -101,7 +102,7 @@ def take(context: Context, command: TakeCommand) -> Result:
     db.write_in(context, size_limits, packed)
     if not running.is_here(db, commands, context):
         return running.ELSEWHERE
-    # If it is put off, the door calls again: after an empty reply with the flag.
+    # If it is put off, the protocol handler calls again: after an empty reply with the flag.
     replies: tuple[bytes, ...] = (b"",) if has_waited else ()
     if context.redis_work < running.ENTRY_WORK_MAX:
         reply = _run(db, blocking, context.level)
@@ -164,14 +165,15 @@ def topics_of(args: Sequence[object]) -> Topics:
 
 
 def finds(args: Sequence[object], txn: ReadTransaction) -> bool:
-    """False only if none of the keys exists. Only a try can tell what a stream has for a group."""
+    """False only if none of the keys exists. Only an attempt can tell what a stream has for a
+    group."""
     blocking = _blocking_in(args)
     if blocking.wait.kind == STREAM or not blocking.full_keys:
         return True
     for full in blocking.full_keys:
         if keyspace.get(txn, full) is not None:
             return True
-    return read_level(txn)[0] < SCRIPTS  # Then the try is refused, which tells the client why.
+    return read_level(txn)[0] < SCRIPTS  # Then the attempt is refused, which tells the client why.
 
 
 def fails(args: Sequence[object], txn: ReadTransaction) -> bool:

@@ -51,7 +51,7 @@ def run_due(context: Context, key: bytes) -> None:
             return
         answer_callers(context, run)
     elif run.waits and context.posts.room <= 0:
-        pass  # The timer stays due, for an entry with room.
+        pass  # The timer stays due, for an entry with capacity.
     elif run.state != HELD and 0 < run.run_end_ms <= now_ms:
         stopping.stop(context, run, TIMED_OUT, _RUN_OVER)
         return

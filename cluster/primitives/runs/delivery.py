@@ -1,4 +1,4 @@
-"""Carries posts out: in place, or when the postman of another partition delivers them."""
+"""Carries posts out: in place, or when the outbox relay of another partition delivers them."""
 
 from __future__ import annotations
 
@@ -195,7 +195,7 @@ def _has_marks(labels: tuple[bytes, ...]) -> bool:
 def commit_system(context: Context, command: Fields) -> Result:
     """Changes system keys and makes posts, all or none."""
     namespace, expected, writes, posts = command[4:]
-    # Work for this partition goes on while another one has no majority.
+    # Work for this partition continues while another one has no majority.
     here = context.posts.partition
     if context.posts.is_full and any(context.posts.target_of(each) != here for each in posts):
         return refusals.posts_full(context.level)

@@ -83,7 +83,8 @@ def add_caller(context: Context, run: Run, caller: bytes, step: int) -> None:
 
 
 def answer_callers(context: Context, run: Run) -> None:
-    """Answers as many callers as the entry has room for. The run's timer goes on with the rest."""
+    """Answers as many callers as the entry has capacity for. The run's timer continues with the
+    rest."""
     if not run.callers or context.posts.room <= 0:
         return
     output, outcome, error = rows.need(context.txn, run, rows.END)

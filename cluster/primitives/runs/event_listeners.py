@@ -122,7 +122,7 @@ def read_paths(view: View, args: Sequence[Any]) -> Result:
 
 
 def read_listeners(view: View, args: Sequence[Any]) -> Result:
-    """A listener is named once, so equal matches go on where the one before has stopped."""
+    """A listener is named once, so equal matches continue where the one before has stopped."""
     namespace, matches, limit = args
     found: list[tuple[int, bytes, int | None]] = []
     starts: dict[bytes, bytes] = {}

@@ -201,7 +201,7 @@ def widen(context: Context, function: Function) -> None:
 
 
 def _admit(context: Context, function: Function, lane: FlowControlState, most: int) -> int:
-    """Lets in as many as there is room for, writes the lane, and returns their number."""
+    """Lets in as many as there is capacity for, writes the lane, and returns their number."""
     txn, limit = context.txn, function.rules.concurrency
     count = max(0, min(most, lane.queued, limit - lane.inside if limit else most))
     for _ in range(count):

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 CHANGED: Final = b"r"
 ENDED: Final = b"e"
-"""These two begin topics, which go on with the id of a run."""
+"""These two begin topics, which continue with the id of a run."""
 
 _LINES: Final = Table.LINES
 FAVOURED_LINES_MAX: Final = 256

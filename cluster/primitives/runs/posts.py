@@ -63,7 +63,7 @@ class PartitionOutbox:
 
     @property
     def is_backed_up(self) -> bool:
-        """Whether posts that may be lost are dropped, to leave the room to the others."""
+        """Whether posts that may be lost are dropped, to leave the capacity to the others."""
         return self.rows >= ROWS_MAX // 10 or self.nbytes >= BYTES_MAX // 10
 
     def load(self, txn: ReadTransaction) -> None:
@@ -90,7 +90,7 @@ class PartitionOutbox:
 
     def add(self, context: BaseContext, post: Fields, *, can_wait: bool = False) -> None:
         """Leaves a post behind. One that `can_wait` may be overtaken by later ones: in an entry
-        without room it becomes a row even for this partition, which ends chain reactions."""
+        without capacity it becomes a row even for this partition, which ends chain reactions."""
         target = self.target_of(post)
         self.room -= _POST_COST + bytes_of(post)
         if target == self.partition and (self.room > 0 or not can_wait):

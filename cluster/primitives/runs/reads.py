@@ -1,4 +1,4 @@
-"""Reads of functions and runs. After its 0, a result has the fields of the client's answer."""
+"""Reads of functions and runs. After its 0, a result has the fields of the client's response."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def list_functions(view: View, args: Sequence[Any]) -> Result:
 
 
 def read_steps(txn: ReadTransaction, run: Run, first: int, room: int) -> tuple[list[rows.Row], int]:
-    """Steps from `first` on until the room is used up, and the room that is left."""
+    """Steps from `first` on until the capacity is used up, and the capacity that is left."""
     steps: list[rows.Row] = []
     while room > 0 and first + len(steps) < run.steps:
         row = rows.need(txn, run, rows.step_place(first + len(steps)))

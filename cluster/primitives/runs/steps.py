@@ -27,7 +27,7 @@ ABANDONED: Final = int(StepStatus.ABANDONED)
 URGENT: Final = STEPS_MAX
 """The weight of a wait that wakes its run at once; a pooled one weighs 1."""
 STEP_COST: Final = 1024
-"""What the change of a step takes of an entry's room."""
+"""What the change of a step takes of an entry's capacity."""
 _MIDDLE: Final = 1 << 63
 
 

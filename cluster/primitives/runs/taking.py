@@ -57,7 +57,7 @@ def finds(args: Sequence[Any], txn: ReadTransaction) -> bool:
 
 
 def take(context: Context, command: Fields) -> Result:
-    """Leases runs by priority, then by age: as many as fit in an answer, and at least one."""
+    """Leases runs by priority, then by age: as many as fit in a response, and at least one."""
     namespace, served, worker, limit, labels, suspects = command[4:]
     txn, has = context.txn, set(labels)
     versions: dict[bytes, int | None] = dict(served)

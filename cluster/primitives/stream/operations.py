@@ -86,7 +86,7 @@ def _to_record(name: bytes, row: tuple[object, ...]) -> wire.StreamRecord:
 
 
 def records_answer(result: Result) -> WireResult:
-    """The answer of a read, also of a group."""
+    """The response of a read, also of a group."""
     records = to_records(cast(bytes, result[1]), result[2])
     return build(wire.Records, (records,))
 
@@ -166,12 +166,12 @@ def _trimmed(result: Result) -> WireResult:
 
 
 def done(_result: Result) -> WireResult:
-    """The answer of operations that return nothing."""
+    """The response of operations that return nothing."""
     return _DONE
 
 
 def deleted(result: Result) -> WireResult:
-    """The answer that tells whether something was deleted."""
+    """The response that tells whether something was deleted."""
     return Deleted(bool(result[1]))
 
 
@@ -186,7 +186,7 @@ _READ: Layout = (
     *(ANY_BYTES, ANY_BYTES),  # namespace, stream
     *(ANY_INT, ANY_INT, ANY_INT, ANY_INT),  # first and last id
     *(ANY_INT, ANY_INT),  # partition, hash of the partition key
-    *(ANY_INT, FLAG, ANY_INT),  # limit, only later records, maximum bytes of the answer
+    *(ANY_INT, FLAG, ANY_INT),  # limit, only later records, maximum bytes of the response
 )
 
 
@@ -197,7 +197,7 @@ def on_stream(
     run: Callable[..., Result],
     arguments: Callable[..., Arguments],
 ) -> Operation:
-    """An operation on a stream or one of its groups; by default its answer is `Done`."""
+    """An operation on a stream or one of its groups; by default its response is `Done`."""
     operation = Operation(code, effect, layout, run, home, arguments, done)
     return operation._replace(early=refuse_early)
 

@@ -1,4 +1,4 @@
-"""How many records fit in an answer."""
+"""How many records fit in a response."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ if TYPE_CHECKING:
 
 _COUNT_BYTES: Final = 4
 _OVERHEAD_BYTES: Final = 34
-"""Bytes of a record in an answer, beside its headers, payload and the name of its stream."""
+"""Bytes of a record in a response, beside its headers, payload and the name of its stream."""
 
 
 class PageBudget:
-    """The space in one answer: for as many records as fit, but at least one.
+    """The space in one response: for as many records as fit, but at least one.
 
     The size of a record is that of its headers and payload.
     """
@@ -27,7 +27,7 @@ class PageBudget:
         self._is_empty = True
 
     def fits(self, size: int) -> bool:
-        """Whether a record fits in an answer to this client at all."""
+        """Whether a record fits in a response to this client at all."""
         return self._overhead + size <= self._max_bytes
 
     def take(self, size: int) -> bool:
@@ -57,7 +57,7 @@ class PageBudget:
 
 
 class Page(PageBudget):
-    """The records of one answer."""
+    """The records of one response."""
 
     __slots__ = ("rows",)
 

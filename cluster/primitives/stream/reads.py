@@ -1,6 +1,6 @@
 """Reads of streams.
 
-A record of an answer is `(ms, sequence, partition, headers, payload)`.
+A record of a response is `(ms, sequence, partition, headers, payload)`.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ Listed: TypeAlias = tuple[bytes, int, int, int, int, int]
 """name, records, bytes of their payloads, partitions, ms and sequence of the last id"""
 
 PAGE_BYTES_MAX: Final = 1 << 20
-"""Maximum bytes of one answer, unless its first record is larger."""
+"""Maximum bytes of one response, unless its first record is larger."""
 
 
 class Range(NamedTuple):
@@ -130,13 +130,13 @@ def list_streams(
 
 
 def recorded(row: Row) -> Recorded:
-    """Converts a record into the form of an answer."""
+    """Converts a record into the form of a response."""
     ms, sequence = row.id
     return ms, sequence, row.partition, headers_of(row.headers) if row.headers else (), row.payload
 
 
 def headers_of(packed: bytes) -> Headers:
-    """Converts the headers of a row into the form of an answer."""
+    """Converts the headers of a row into the form of a response."""
     headers = decode_headers(packed)
     if packed.isascii():
         return headers
@@ -144,6 +144,6 @@ def headers_of(packed: bytes) -> Headers:
 
 
 def _as_text(field: bytes) -> bytes:
-    """Redis clients may store any bytes, but others lose an answer whose headers are not UTF-8. A
+    """Redis clients may store any bytes, but others lose a response whose headers are not UTF-8. A
     `?` for each such byte keeps the size."""
     return field.decode("utf-8", "surrogateescape").encode("utf-8", "replace")

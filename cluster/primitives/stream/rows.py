@@ -188,7 +188,7 @@ class Row:
 
 
 class RecordHeader:
-    """What a group needs to deliver a record. Only the leader reads the rest, for its answer."""
+    """What a group needs to deliver a record. Only the leader reads the rest, for its response."""
 
     __slots__ = ("id", "key_hash", "ordinal", "size")
 
@@ -443,7 +443,7 @@ def _decode(key: bytes, row: bytes) -> Row:
     )
 
 
-# --- headers: a row stores them with the same size as an answer ---
+# --- headers: a row stores them with the same size as a response ---
 
 
 def encode_headers(headers: Headers) -> bytes:

@@ -1,7 +1,7 @@
 """The commit of a transaction, which makes all its changes or none.
 
 Before the commit, only the leader knows the transaction: see `cluster.partition.transactions`. The
-outcome is remembered for a while, so that a client can ask again after a lost answer, even at
+outcome is remembered for a while, so that a client can ask again after a lost response, even at
 another leader.
 """
 
@@ -107,7 +107,7 @@ def keep_history(context: Context, full: bytes, before: keyspace.Record | None) 
     recent.add(context.revision, full)
     if after is None:
         if before is not None:
-            history.bury(context, full, before)
+            history.record_deletion(context, full, before)
         return
     if after.kind:
         history.erase(context, full, before)
@@ -116,7 +116,7 @@ def keep_history(context: Context, full: bytes, before: keyspace.Record | None) 
     kept: RetainedVersions | None = None
     if before is not None:
         kept = history.keep(context, full, before)
-    elif context.graves.count:
+    elif context.tombstones.count:
         writes, kept = history.revive(context, full)
     if (after.writes, after.kept) != (writes + 1, kept):
         keyspace.put(context.txn, full, replace(after, writes=writes + 1, kept=kept))

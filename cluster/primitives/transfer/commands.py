@@ -129,7 +129,7 @@ def _keep_history(
     them."""
     if stored is not None:
         return stored.writes, history.keep(context, full, stored)
-    writes, kept = history.revive(context, full) if context.graves.count else (0, None)
+    writes, kept = history.revive(context, full) if context.tombstones.count else (0, None)
     if not writes and earlier:
         writes = history.count_restored(context.txn, full, earlier)
         if writes:

@@ -45,14 +45,14 @@ class Meter:
                 scan.tracked = tracked
         return tracked == limited
 
-    def before_store(self, changes: Overlay, rests: YieldPoints) -> None:
+    def before_store(self, changes: Overlay, yield_points: YieldPoints) -> None:
         """Compares the changed records with the stored ones."""
         self._deltas = []
         try:
             for scan in (self.last, self.scan):
                 if scan is not None and scan.tracked:
-                    self._compare_keys(scan, changes, rests)
-                    self._compare_runs(scan, changes, rests)
+                    self._compare_keys(scan, changes, yield_points)
+                    self._compare_runs(scan, changes, yield_points)
         except CorruptState:
             # No entry needed this row, so the replica continues. The next scan reports it.
             self.last, self.scan, self.quota_changes = None, None, -1
@@ -63,11 +63,11 @@ class Meter:
             totals[kind] += delta
         self._deltas = []
 
-    def _compare_keys(self, scan: Scan, changes: Overlay, rests: YieldPoints) -> None:
+    def _compare_keys(self, scan: Scan, changes: Overlay, yield_points: YieldPoints) -> None:
         below, counted = changes.below, scan.all_counted
         short = [key for key in changes.changed(Table.KV) if len(key) < keyspace.PIECE_BYTES]
         for full in short + list(changes.long_keys):
-            rests.step()
+            yield_points.step()
             namespace = namespace_of(full)
             if namespace in scan.tracked and scan.has_passed(full, is_run=False):
                 old = weigh(below, full, keyspace.get_unflushed(below, full), all_counted=counted)
@@ -75,10 +75,10 @@ class Meter:
                 delta = weigh(changes, full, record, all_counted=counted) - old
                 self._deltas.append((scan.totals[namespace], kind_of(full), delta))
 
-    def _compare_runs(self, scan: Scan, changes: Overlay, rests: YieldPoints) -> None:
+    def _compare_runs(self, scan: Scan, changes: Overlay, yield_points: YieldPoints) -> None:
         below = changes.below
         for key in changes.changed(Table.RUNS):
-            rests.step()
+            yield_points.step()
             if scan.has_passed(key, is_run=True):
                 old, new = read_run(below, key), read_run(changes, key)
                 if old is not None and old.namespace in scan.tracked:

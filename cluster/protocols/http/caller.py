@@ -1,7 +1,7 @@
 """The key of an HTTP connection, and the check of its requests.
 
-The application checks each route for its right. What it then asks of the node is checked again like
-the requests of any client, since `AuthorizedRunner` gives each the caller of the HTTP request.
+The application checks each route for its permission. What it then asks of the node is checked again
+like the requests of any client, since `AuthorizedRunner` gives each the caller of the HTTP request.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Denial: TypeAlias = tuple[int, str, str]
 
 _ASKING: Final[ContextVar[Caller | None]] = ContextVar("flo http caller", default=None)
 _OF_CLIENT: Final[frozenset[type]] = frozenset((OpenSession, QueueSettle, GroupSettle))
-"""All requests share the sessions, and what a withdrawn one has just taken must go back."""
+"""All requests share the sessions, and what a revoked one has just taken must go back."""
 _DENIALS: Final = (
     (refusals.NO_KEY, 401, "no_key"),
     (refusals.WRONG_KEY, 401, "wrong_key"),
@@ -50,7 +50,7 @@ class HttpCaller:
         caller.speaks("http")
         self.caller = caller
         self.needs_key = False
-        """Whether the running request ends when its key is withdrawn."""
+        """Whether the running request ends when its key is revoked."""
         self._header: bytes | None = None
 
     @property
@@ -103,15 +103,19 @@ class AuthorizedRunner:
     def admission(self) -> Admission:
         return self._router.admission
 
-    def run(self, ask: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
+    def run(self, client_request: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
         caller = _ASKING.get()
-        if caller is not None and ask.caller is not None and type(ask.body) not in _OF_CLIENT:
-            ask.caller = caller
-            refusal = caller.refuse(ask.body)
+        if (
+            caller is not None
+            and client_request.caller is not None
+            and type(client_request.body) not in _OF_CLIENT
+        ):
+            client_request.caller = caller
+            refusal = caller.refuse(client_request.body)
             if refusal is not None:
                 done(refusal)
                 return None
-        return self._router.run(ask, done)
+        return self._router.run(client_request, done)
 
 
 def key_in(header: bytes | None) -> bytes:
@@ -128,6 +132,6 @@ def denial_of(refusal: Refusal) -> Denial:
 
 
 def withdrawn(*, only_reads: bool) -> bytes:
-    """The answer to a request whose key is withdrawn while it runs."""
+    """The response to a request whose key is revoked while it runs."""
     detail = "the request's API key is missing or no longer valid: see `flo key list`"
     return problem(401, "wrong_key", detail, ran="no" if only_reads else "unknown")

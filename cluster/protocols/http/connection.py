@@ -80,7 +80,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         """The client sends nothing more."""
         self._closing = False
         self._drained: asyncio.Future[None] | None = None
-        """Set while the client does not read its answers."""
+        """Set while the client does not read its responses."""
         self._unsent_bytes = 0
         """As counted in the gateway's budget."""
         self._stalls_at = _NEVER
@@ -111,7 +111,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._closing = True
         self.reader.close()
         self._count(0)
-        self._gateway.intake.forget(self)
+        self._gateway.scheduler.forget(self)
         self._gateway.dismiss(self, None)
         self.visitor.caller.leave()
         if self.task is None:
@@ -154,11 +154,11 @@ class HttpConnection(asyncio.BufferedProtocol):
     def _go_on(self) -> None:
         """Reads the next request now, or queues for a turn."""
         if not self._waits and self._can_run:
-            if self._gateway.intake.begin():
+            if self._gateway.scheduler.begin():
                 self._read_request()
             else:
                 self._waits = True
-                self._gateway.intake.wait(self)
+                self._gateway.scheduler.wait(self)
         self._settle()
 
     def run_more(self) -> bool:
@@ -217,7 +217,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._exchange = exchange = Exchange(request, self)
         if self._has_ended:
             exchange.leave()
-        self._gateway.intake.charge(_REQUEST_S)
+        self._gateway.scheduler.charge(_REQUEST_S)
         self.task = self._gateway.loop.create_task(self._serve(request, exchange))
 
     async def _serve(self, request: Request, exchange: Exchange) -> None:
@@ -247,7 +247,7 @@ class HttpConnection(asyncio.BufferedProtocol):
     def _release(self) -> None:
         self._exchange = self.task = None
         self._running_bytes, self._is_starved = 0, False
-        self._gateway.intake.forget(self)
+        self._gateway.scheduler.forget(self)
 
     def _settle(self) -> None:
         """Reports the size of pending requests, then stops or resumes reading, or closes."""
@@ -259,7 +259,7 @@ class HttpConnection(asyncio.BufferedProtocol):
                 self._closing = True
                 self.transport.close()
             return
-        if not self._gateway.intake.hold(self, reader.buffered_bytes + self._running_bytes):
+        if not self._gateway.scheduler.hold(self, reader.buffered_bytes + self._running_bytes):
             self._is_starved = True
         # While a request runs, reading shows whether its client hangs up.
         most = 1 if self._exchange is None else READ_BYTES
@@ -281,11 +281,11 @@ class HttpConnection(asyncio.BufferedProtocol):
             if self._drained is not None:
                 self._count(self.transport.get_write_buffer_size())
 
-    def has_room(self, nbytes: int) -> bool:
-        return nbytes <= _UNCOUNTED_BYTES or self._gateway.has_room(nbytes)
+    def has_capacity(self, nbytes: int) -> bool:
+        return nbytes <= _UNCOUNTED_BYTES or self._gateway.has_capacity(nbytes)
 
     def drained(self) -> asyncio.Future[None] | None:
-        # Shielded: the application may cancel its wait, and go on writing.
+        # Shielded: the application may cancel its wait, and continue writing.
         return None if self._drained is None else asyncio.shield(self._drained)
 
     def date_line(self) -> bytes:
@@ -337,11 +337,11 @@ class HttpConnection(asyncio.BufferedProtocol):
 
     def _linger(self) -> None:
         """If the node closed while the client still sends, the kernel would reset the connection
-        and discard the answer. So the node drops input for a moment, until the client stops."""
+        and discard the response. So the node drops input for a moment, until the client stops."""
         self._closing = True
         is_sending = self.reader.head_bytes > 0
         self.reader.close()
-        self._gateway.intake.forget(self)
+        self._gateway.scheduler.forget(self)
         self._deadline = self._gateway.loop.time() + self._gateway.limits.connection_close_s
         self.set_reading(True)
         if self._has_ended or self.transport.is_closing():

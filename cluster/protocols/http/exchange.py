@@ -1,4 +1,4 @@
-"""One request and its answer, as an ASGI application sees them."""
+"""One request and its response, as an ASGI application sees them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _ASGI: Final = {"version": "3.0", "spec_version": "2.3"}
 _LAST_CHUNK: Final = b"0\r\n\r\n"
 _READING_POST: Final = b"/v1/mget"
-"""It changes nothing, so like a GET it may be refused when its answer is there."""
+"""It changes nothing, so like a GET it may be refused when its response is there."""
 
 
 class Writer(Protocol):
@@ -26,8 +26,8 @@ class Writer(Protocol):
 
     def write(self, data: bytes) -> None: ...
 
-    def has_room(self, nbytes: int) -> bool:
-        """Whether an answer of this length may be buffered until the client reads it."""
+    def has_capacity(self, nbytes: int) -> bool:
+        """Whether a response of this length may be buffered until the client reads it."""
         ...
 
     def drained(self) -> asyncio.Future[None] | None:
@@ -115,7 +115,7 @@ class Exchange:
         self._write(body, has_more=False)
 
     def withdraw(self) -> None:
-        """Lets nothing more of the answer through, since its key is gone."""
+        """Lets nothing more of the response through, since its key is gone."""
         if self._has_begun:
             self._writer.abort()
         elif not self._is_complete:
@@ -140,7 +140,7 @@ class Exchange:
             self._writer.write(problem(status, "wait_ended", detail, ran=ran))
 
     def _write(self, body: bytes, *, has_more: bool) -> None:
-        if self._only_reads and not self._writer.has_room(len(body)):
+        if self._only_reads and not self._writer.has_capacity(len(body)):
             self._is_complete, self.keeps_alive = True, False
             if self._has_begun:
                 self._writer.abort()  # A follower comes back with the last id that it has.

@@ -1,4 +1,4 @@
-"""The heads of HTTP answers, and the answers that the server gives without the application."""
+"""The heads of HTTP answers, and the responses that the server gives without the application."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ CONTINUE: Final = STATUS_LINES[100] + b"\r\n"
 
 
 def problem(status: int, code: str, detail: str, *, ran: str = "no", more: bytes = b"") -> bytes:
-    """A whole answer in the form of `flo.web`, after which the connection is closed. `more` are
+    """A whole response in the form of `flo.web`, after which the connection is closed. `more` are
     further header lines."""
     title = HTTPStatus(status).phrase
     document = {"status": status, "title": title, "code": code, "ran": ran, "detail": detail}

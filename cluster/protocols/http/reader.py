@@ -14,7 +14,7 @@ _CHUNKED: Final = -1
 
 
 class RequestError(Exception):
-    """The connection cannot go on: answer with this status, and close."""
+    """The connection cannot continue: answer with this status, and close."""
 
     def __init__(self, status: int, code: str, detail: str) -> None:
         super().__init__(detail)

@@ -78,7 +78,7 @@ class HttpServer:
             in_flight_max=limits.calls_max,
             tracing=False,
             connector=LocalConnector(
-                _HERE, runner, limits, partition_count=config.partition_count, door="http"
+                _HERE, runner, limits, partition_count=config.partition_count, protocol="http"
             ),
         )
         gateway.successors[HTTP] = self

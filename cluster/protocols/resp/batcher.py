@@ -37,7 +37,7 @@ _Kind: TypeAlias = tuple[bool, bytes, int, int]
 
 
 class CommandBatcher:
-    """Runs the requests of RESP doors. Implements `RequestRunner`."""
+    """Runs the requests of RESP handlers. Implements `RequestRunner`."""
 
     def __init__(
         self,
@@ -54,27 +54,27 @@ class CommandBatcher:
     def admission(self) -> Admission:
         return self._router.admission
 
-    def run(self, ask: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
-        body: Any = ask.body  # A cast would be a call.
+    def run(self, client_request: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
+        body: Any = client_request.body  # A cast would be a call.
         writes = type(body) is RedisWrite
-        if not (writes or type(body) is RedisRead) or ask.context is not None:
-            if not isinstance(ask, Request):
-                return self._router.run(ask, done)
-            self._run_alone(ask, done)
+        if not (writes or type(body) is RedisRead) or client_request.context is not None:
+            if not isinstance(client_request, Request):
+                return self._router.run(client_request, done)
+            self._run_alone(client_request, done)
             return None
         flags: int = body[2]
         packed: bytes = body[3]
         if flags & ATOMIC or packed[0] != _ONE or len(packed) > JOINED_BYTES_MAX:
-            self._run_alone(ask, done)
+            self._run_alone(client_request, done)
             return None
         kind: _Kind = (writes, body[0], body[1], flags)
         group = self._groups.get(kind)
         if group is None:
             if not self._groups:
                 self._call_soon(self._send_all)
-            self._groups[kind] = Group(self._in_flight, ask, done)
+            self._groups[kind] = Group(self._in_flight, client_request, done)
             return None
-        group.asks.append(ask)
+        group.asks.append(client_request)
         group.callbacks.append(done)
         if len(group.asks) == JOINED_MAX:
             self._send(kind, self._groups.pop(kind))
@@ -90,16 +90,16 @@ class CommandBatcher:
             self._start(group, group.asks[0])
             return
         parts = [array_header(len(group.asks)) if kind[0] else joined_header(len(group.asks))]
-        for ask in group.asks:
-            single: Any = ask.body
+        for client_request in group.asks:
+            single: Any = client_request.body
             packed: bytes = single[3]
             parts.append(packed[1:])
         fields = (kind[1], kind[2], kind[3], b"".join(parts))
         body = RedisWrite(*fields) if kind[0] else RedisRead(*fields)
-        self._start(group, ClientRequest(body, None, group.asks[0].asker))
+        self._start(group, ClientRequest(body, None, group.asks[0].protocol_limits))
 
-    def _start(self, group: Group, ask: ClientRequest) -> None:
-        call: object = self._router.run(ask, partial(self._answer, group))
+    def _start(self, group: Group, client_request: ClientRequest) -> None:
+        call: object = self._router.run(client_request, partial(self._answer, group))
         if isinstance(call, Call) and not call.finished:
             self._in_flight.add(group, call)
 
@@ -120,8 +120,8 @@ class CommandBatcher:
                 # Put off behind a large command. Joined again, it could meet the next one.
                 self._call_soon(partial(self._run_alone, group.asks[place], done))
 
-    def _run_alone(self, ask: ClientRequest, done: DoneCallback) -> None:
-        if isinstance(ask, Request) and ask.is_abandoned:
+    def _run_alone(self, client_request: ClientRequest, done: DoneCallback) -> None:
+        if isinstance(client_request, Request) and client_request.is_abandoned:
             done(CLIENT_LEFT)
         else:
-            self._start(Group(self._in_flight, ask, done), ask)
+            self._start(Group(self._in_flight, client_request, done), client_request)

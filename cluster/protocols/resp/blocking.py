@@ -13,7 +13,7 @@ from cluster.primitives.redis.operations import NOTHING_CAME
 from cluster.primitives.redis.replies import CommandError, null_array
 from cluster.primitives.redis.waits import WAITED, blocking_of
 from cluster.protocols.resp.reader import COMMAND_BYTES_MAX
-from cluster.protocols.resp.steps import ASKER, RefusedError, request, values_of
+from cluster.protocols.resp.steps import PROTOCOL_LIMITS, RefusedError, request, values_of
 from cluster.state.packing import pack
 from flo.wire.limits import WAIT_MS_MAX
 from flo.wire.messages.redis import RedisAwait, RedisReplies, RedisTake
@@ -56,7 +56,7 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
         fields = (space.namespace, home, flags, packed, wait_ms)
         body = build(RedisTake, fields) if row.is_write else build(RedisAwait, fields)
         client.is_blocked = wait is not None
-        outcomes = yield [ClientRequest(body, None, ASKER)]
+        outcomes = yield [ClientRequest(body, None, PROTOCOL_LIMITS)]
         client.is_blocked = False
         outcome = outcomes[0]
         if isinstance(outcome, Refusal):
@@ -94,7 +94,8 @@ def _is_given_back(client: Client, wait: Wait | None, home: int, reply: bytes) -
 
 
 def _give_back_next(runner: RequestRunner, asks: list[ClientRequest], answer: Answer) -> None:
-    """Takes the answer to the first of them, which has no reply if the partition has put it off."""
+    """Takes the response to the first of them, which has no reply if the partition has put it
+    off."""
     replies = answer.replies if isinstance(answer, RedisReplies) else ()
     if isinstance(answer, Refusal):
         logger.warning(_LOST, answer.message)

@@ -168,15 +168,15 @@ class Client:
         self.is_leaving = False
         self.is_blocked = False
         self.requests: list[Request] = []
-        """Those under way, except a blocking one."""
+        """Those in progress, except a blocking one."""
         self.has_closed = False
         self.has_given_up = False
         """It has closed after waiting behind long work."""
         self.last_address = ""
-        """Kept when it closes with requests under way."""
+        """Kept when it closes with requests in progress."""
         self.burst = PipelineTracker(server.clock)
         self.wake = wake
-        """Goes on with a command that waits for no partition."""
+        """Continues with a command that waits for no partition."""
         self.names: list[dict[bytes, None]] = [{}, {}, {}]
         """What it has subscribed to, by the kind."""
         self.subscribed_bytes = 0

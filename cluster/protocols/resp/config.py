@@ -12,8 +12,8 @@ from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import OK, SYNTAX, CommandError, bulk, error, mapping, shown
 from cluster.protocols.resp.errors import refused
 from cluster.protocols.resp.steps import (
-    ASKER,
     BRIEFLY,
+    PROTOCOL_LIMITS,
     NodeCommand,
     RefusedError,
     run_all,
@@ -87,7 +87,8 @@ def _read(
     namespace = next(iter(client.caller.grant.rights), ENGINE)
     packed, count = pack(((event_setting.GET,),)), client.server.config.partition_count
     asks = [
-        ClientRequest(RedisRead(namespace, at, 0, packed), context, ASKER) for at in range(count)
+        ClientRequest(RedisRead(namespace, at, 0, packed), context, PROTOCOL_LIMITS)
+        for at in range(count)
     ]
     outcomes = yield from run_all(asks)
     settings: list[tuple[int, int]] = []
@@ -128,7 +129,8 @@ def _set_events(client: Client, flags: int, letters: bytes) -> Steps[bytes]:
         return refused(refusal, may_repeat=False)
     packed = pack(((event_setting.SET, b"%d" % (max(settings)[0] + 1), letters),))
     asks = [
-        ClientRequest(RedisWrite(ENGINE, at, 0, packed), None, ASKER) for at in range(len(settings))
+        ClientRequest(RedisWrite(ENGINE, at, 0, packed), None, PROTOCOL_LIMITS)
+        for at in range(len(settings))
     ]
     try:
         yield from values_of(asks)

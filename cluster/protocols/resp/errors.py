@@ -1,4 +1,4 @@
-"""Errors of the door. Their first word is chosen for what clients do with it."""
+"""Errors of the protocol handler. Their first word is chosen for what clients do with it."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""RESP2 and RESP3. A client's commands take effect in their order, so one request is under way at a
-time; it carries all the commands that follow each other for one partition."""
+"""RESP2 and RESP3. A client's commands take effect in their order, so one request is in progress at
+a time; it carries all the commands that follow each other for one partition."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from cluster.protocols.resp.multi_partition import PAGED, SPLIT, WHOLE
 from cluster.protocols.resp.partial_replies import PartialReplies
 from cluster.protocols.resp.permissions import refusal_of
 from cluster.protocols.resp.reader import InvalidRequest, Reader, bytes_in
-from cluster.protocols.resp.steps import ASKER, NodeCommand, RefusedError
+from cluster.protocols.resp.steps import PROTOCOL_LIMITS, NodeCommand, RefusedError
 from cluster.protocols.resp.table import find, why_not
 from cluster.state.packing import pack, unpack
 from cluster.util.byte_budget import LARGE_BYTES
@@ -80,11 +80,11 @@ class RespHandler(SerialHandler):
         self._tallies = server.tallies
         self._names: list[str] = []
         self._began = 0.0
-        """The commands under way, and since when."""
+        """The commands in progress, and since when."""
         self._batch_max = BATCH_COMMANDS_MAX
         self._writes = False
         self._has_scripts = False
-        """Of the request under way."""
+        """Of the request in progress."""
         self._steps: Steps[bytes] | None = None
         self._asks: list[ClientRequest] = []
         """The requests of its next step."""
@@ -95,7 +95,7 @@ class RespHandler(SerialHandler):
         """The command in steps waits for `Client.wake`."""
         self._is_dropped = False
         self._keyless = 0
-        """Commands since the client last had rights."""
+        """Commands since the client last had permissions."""
 
     @property
     def buffered_bytes(self) -> int:
@@ -310,7 +310,9 @@ class RespHandler(SerialHandler):
             body = _new_tuple(RedisWrite, (namespace, home, flags, packed, ()))
         else:
             body = _new_tuple(RedisRead, (namespace, home, flags, packed))
-        received = Request(body, None, ASKER, self._end_batch)  # Keywords would take a dictionary.
+        received = Request(
+            body, None, PROTOCOL_LIMITS, self._end_batch
+        )  # Keywords would take a dictionary.
         received.minds_room = True
         received.attach(client, self._batch)
         items.append(received)
@@ -365,7 +367,7 @@ class RespHandler(SerialHandler):
             return cast(Refusal, answer)
         if self._writes:
             self._burst.has_written = self._burst.has_written or len(answer.replies) > 0
-        elif not self._client.link.has_room(bytes_in(answer.replies)):
+        elif not self._client.link.has_capacity(bytes_in(answer.replies)):
             return UNREAD_FULL
         return answer
 
@@ -382,12 +384,26 @@ class RespHandler(SerialHandler):
         self.awaited, self._writes = len(asks), kind is RedisTake or kind is RedisWrite
         if client.is_blocked:
             self._began = NOT_TIMED
-        for place, ask in enumerate(asks):
+        for place, client_request in enumerate(asks):
             encode = self._end_step if len(asks) == 1 else partial(self._end_part, place)
             if client.is_blocked:
-                items.append(ReceivedRequest(ask.body, ask.context, ASKER, encode, minds_room=True))
+                items.append(
+                    ReceivedRequest(
+                        client_request.body,
+                        client_request.context,
+                        PROTOCOL_LIMITS,
+                        encode,
+                        minds_room=True,
+                    )
+                )
             else:
-                request = Request(ask.body, ask.context, ASKER, encode, minds_room=True)
+                request = Request(
+                    client_request.body,
+                    client_request.context,
+                    PROTOCOL_LIMITS,
+                    encode,
+                    minds_room=True,
+                )
                 request.attach(client, self._batch)
                 items.append(request)
         return b""

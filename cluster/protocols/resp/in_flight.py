@@ -1,5 +1,5 @@
 """The unanswered requests of a node's Redis clients. Those of clients that have given up are
-withdrawn, since a client that times out sends its command again on a new connection."""
+revoked, since a client that times out sends its command again on a new connection."""
 
 from __future__ import annotations
 
@@ -49,9 +49,9 @@ class Group:
 
     __slots__ = ("asks", "call", "callbacks", "held_since", "is_reported", "is_withdrawn", "owner")
 
-    def __init__(self, owner: InFlight, ask: ClientRequest, done: DoneCallback) -> None:
+    def __init__(self, owner: InFlight, client_request: ClientRequest, done: DoneCallback) -> None:
         self.owner = owner
-        self.asks = [ask]
+        self.asks = [client_request]
         self.callbacks = [done]
         self.call: Call | None = None
         self.is_withdrawn = False
@@ -86,46 +86,56 @@ class InFlight:
         self._groups: dict[Call, Group] = {}
         self._check_at = 0.0
         dispatcher.on_tick.append(self._tick)
-        dispatcher.overtime.on_cause = self._note_cause
+        dispatcher.deadline_extension.on_cause = self._note_cause
 
     def add(self, group: Group, call: Call) -> None:
         group.call = call
         self._groups[call] = group
-        for ask in group.asks:
-            if isinstance(ask, Request):
-                ask.group, ask.dispatcher, ask.partition = group, self.dispatcher, call.partition
+        for client_request in group.asks:
+            if isinstance(client_request, Request):
+                client_request.group, client_request.dispatcher, client_request.partition = (
+                    group,
+                    self.dispatcher,
+                    call.partition,
+                )
 
     def remove(self, group: Group) -> None:
         if group.call is not None:
             del self._groups[group.call]
             group.call = None
-            for ask in group.asks:
-                if isinstance(ask, Request):
-                    ask.group = None
+            for client_request in group.asks:
+                if isinstance(client_request, Request):
+                    client_request.group = None
 
     def _tick(self, now: float) -> None:
         if now < self._check_at:
             return
         self._check_at = now + CHECK_EVERY_S
         for group in list(self._groups.values()):
-            for ask in group.asks:
-                if isinstance(ask, Request) and ask.group is group:
-                    _check(ask, group)
+            for client_request in group.asks:
+                if isinstance(client_request, Request) and client_request.group is group:
+                    _check(client_request, group)
 
     def _note_cause(self, call: Call, position: int, now: float) -> None:
         """The command at `position` in the call is the long work of its partition."""
         group = self._groups.get(call)
         if group is None:
             return
-        ask = group.asks[min(position, len(group.asks) - 1)]
+        client_request = group.asks[min(position, len(group.asks) - 1)]
         if group.held_since is None:
             group.held_since = now
         seconds = now - group.held_since
-        if seconds < HOLD_UP_S or self.on_hold_up is None or not isinstance(ask, Request):
+        if (
+            seconds < HOLD_UP_S
+            or self.on_hold_up is None
+            or not isinstance(client_request, Request)
+        ):
             return
-        words = ask.commands[min(position, len(ask.commands) - 1)]
+        words = client_request.commands[min(position, len(client_request.commands) - 1)]
         is_new, group.is_reported = not group.is_reported, True
-        self.on_hold_up(SlowCommand(ask.client, words, call.partition, seconds, is_new=is_new), now)
+        self.on_hold_up(
+            SlowCommand(client_request.client, words, call.partition, seconds, is_new=is_new), now
+        )
 
 
 def _check(request: Request, group: Group) -> None:
@@ -163,4 +173,4 @@ def _is_behind_long_work(request: Request) -> bool:
     dispatcher, since = request.dispatcher, request.client.heard_at
     if dispatcher is None:
         return False
-    return dispatcher.overtime.has_delayed(request.partition, since, dispatcher.now())
+    return dispatcher.deadline_extension.has_delayed(request.partition, since, dispatcher.now())

@@ -27,7 +27,7 @@ _IS_HTTP: Final = (
 
 
 class ProtocolError(Exception):
-    """The connection cannot go on."""
+    """The connection cannot continue."""
 
 
 def is_request_line(line: bytes) -> bool:

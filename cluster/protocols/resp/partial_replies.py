@@ -16,12 +16,12 @@ _UNCOUNTED_BYTES: Final = 64 << 10
 
 
 class PartialReplies:
-    """A read that finds no room drops its replies, unless it was the first to have any."""
+    """A read that finds no capacity drops its replies, unless it was the first to have any."""
 
-    __slots__ = ("_is_first", "_nbytes", "_outcomes", "_refusal", "_room")
+    __slots__ = ("_budget", "_is_first", "_nbytes", "_outcomes", "_refusal")
 
-    def __init__(self, room: ByteBudget) -> None:
-        self._room = room
+    def __init__(self, budget: ByteBudget) -> None:
+        self._budget = budget
         self._outcomes: dict[int, Outcome] = {}
         self._nbytes = 0
         self._is_first = False
@@ -32,13 +32,13 @@ class PartialReplies:
         nbytes = sum(map(len, outcome.replies)) if isinstance(outcome, RedisReplies) else 0
         if not is_counted or nbytes <= _UNCOUNTED_BYTES:
             return
-        room = self._room
-        self._is_first = self._is_first or room.large_taken == self._nbytes
+        budget = self._budget
+        self._is_first = self._is_first or budget.large_taken == self._nbytes
         self._nbytes += nbytes
-        room.large_taken += nbytes
+        budget.large_taken += nbytes
         if self._nbytes > LARGE_REPLY_BYTES_MAX + _UNCOUNTED_BYTES:
             self._refuse(values_too_long(LARGE_REPLY_BYTES_MAX))
-        elif room.large_taken > room.bytes_max and not self._is_first:
+        elif budget.large_taken > budget.bytes_max and not self._is_first:
             self._refuse(SCANS_FULL)
 
     def take(self) -> list[Outcome]:
@@ -51,5 +51,5 @@ class PartialReplies:
         self.release()
 
     def release(self) -> None:
-        self._room.large_taken -= self._nbytes
+        self._budget.large_taken -= self._nbytes
         self._nbytes, self._is_first = 0, False

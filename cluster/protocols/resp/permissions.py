@@ -1,4 +1,4 @@
-"""The right that each command needs.
+"""The permission that each command needs.
 
 The connection checks every request to a partition again. But a request may carry many commands,
 and the node answers some without one.
@@ -27,7 +27,7 @@ _OF_CHANNELS: Final = {
     "ssubscribe": READ,
     "pubsub": READ,
 }
-"""These need a right in the selected namespace, which a message carries."""
+"""These need a permission in the selected namespace, which a message carries."""
 
 
 def refusal_of(client: Client, row: Command, words: Words) -> Refusal | None:

@@ -76,7 +76,7 @@ def _subscribe(kind: int, client: Client, words: Words) -> bytes:
             _check_glob(name)
         else:
             check_channel(name)
-    subscriptions.check_room(client, kind, names)
+    subscriptions.check_capacity(client, kind, names)
     confirmations: list[bytes] = []
     for name in names:
         subscriptions.add(client, kind, name)

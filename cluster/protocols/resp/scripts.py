@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate.request import ClientRequest
 from cluster.primitives.redis.replies import OK, array, bulk, integer
-from cluster.protocols.resp.steps import ASKER, request, values_of
+from cluster.protocols.resp.steps import PROTOCOL_LIMITS, request, values_of
 from cluster.state.packing import pack
 from flo.wire.messages.redis import SCRIPTED, RedisWrite
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def _load(client: Client, words: Words) -> Steps[bytes]:
     space, packed = client.space, pack((words,))
     asks = [
-        ClientRequest(RedisWrite(space.namespace, at, SCRIPTED, packed), None, ASKER)
+        ClientRequest(RedisWrite(space.namespace, at, SCRIPTED, packed), None, PROTOCOL_LIMITS)
         for at in space.partitions
     ]
     # One goes first: every partition would compile a bad text anew, perhaps up to the limit.

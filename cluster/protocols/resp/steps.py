@@ -28,7 +28,7 @@ Steps: TypeAlias = "Generator[list[ClientRequest], list[Outcome], T]"
 waits for `Client.wake`."""
 Serve: TypeAlias = "Callable[[Client, Words], bytes | Steps[bytes]]"
 
-ASKER: Final = ProtocolLimits(door=RESP)
+PROTOCOL_LIMITS: Final = ProtocolLimits(protocol=RESP)
 BRIEFLY: Final = CallContext(deadline_ms=300)
 """For parts of a report that must also be given while a partition has no leader."""
 
@@ -50,7 +50,9 @@ def request(
 ) -> ClientRequest:
     """One command, whose reply the node decodes."""
     fields = (space.namespace, partition, space.flags, pack((words,)))
-    return ClientRequest(RedisWrite(*fields) if writes else RedisRead(*fields), None, ASKER)
+    return ClientRequest(
+        RedisWrite(*fields) if writes else RedisRead(*fields), None, PROTOCOL_LIMITS
+    )
 
 
 def run_all(asks: list[ClientRequest]) -> Steps[list[Outcome]]:

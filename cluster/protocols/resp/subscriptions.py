@@ -1,4 +1,5 @@
-"""The subscriptions of one node's Redis clients, and the answers to what any node asks of them."""
+"""The subscriptions of one node's Redis clients, and the responses to what any node asks of
+them."""
 
 from __future__ import annotations
 
@@ -24,16 +25,16 @@ SHARD: Final = 2
 """Kinds of subscriptions."""
 
 DELIVER: Final = 0
-"""The question `(DELIVER, namespace, ((kind, channel, message), ...))`; the answer has the number
+"""The question `(DELIVER, namespace, ((kind, channel, message), ...))`; the response has the number
 of receivers of each message."""
 COUNT: Final = 1
-"""`(COUNT, scope, kind, names)`; the answer has the number of subscribers of each name."""
+"""`(COUNT, scope, kind, names)`; the response has the number of subscribers of each name."""
 LIST: Final = 2
-"""`(LIST, scope, kind, glob or None)`; the answer has the names, of patterns their digests, or is
+"""`(LIST, scope, kind, glob or None)`; the response has the names, of patterns their digests, or is
 `TOO_MANY`."""
 TOO_MANY: Final = (None,)
 Scope: TypeAlias = "tuple[bytes, ...] | None"
-"""The namespaces whose subscriptions the asker may see; None for all."""
+"""The namespaces whose subscriptions the requester may see; None for all."""
 
 CLIENT_BYTES_MAX: Final = 32 << 20
 NODE_BYTES_MAX: Final = 128 << 20
@@ -98,7 +99,7 @@ class Subscriptions:
         """By the length of their literal prefix, and by that: a message meets few patterns."""
         broadcast.serve = self.answer
 
-    def check_room(self, client: Client, kind: int, names: Words) -> None:
+    def check_capacity(self, client: Client, kind: int, names: Words) -> None:
         """Raises `CommandError` unless the client may subscribe to all."""
         nbytes = sum([_bytes_of(kind, name) for name in set(names).difference(client.names[kind])])
         if client.subscribed_bytes + nbytes > CLIENT_BYTES_MAX:

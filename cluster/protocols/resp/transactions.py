@@ -20,7 +20,7 @@ from cluster.protocols.resp.pubsub import (
 )
 from cluster.protocols.resp.reader import SPARE_BYTES, WORD_BYTES, WORD_MEMORY, bytes_in
 from cluster.protocols.resp.steps import (
-    ASKER,
+    PROTOCOL_LIMITS,
     NodeCommand,
     RefusedError,
     request,
@@ -278,14 +278,18 @@ def _requests(client: Client, transaction: Transaction) -> list[ClientRequest]:
         # No replies would mean that it was put off, so there is always a command.
         packed = _joined(commands or [pack((b"type", next(iter(watched))))])
         write = RedisWrite(space.namespace, home, flags, packed, tuple(watched.items()))
-        return [ClientRequest(write, None, ASKER)]
+        return [ClientRequest(write, None, PROTOCOL_LIMITS)]
     if not commands:
         return []
-    return [ClientRequest(RedisRead(space.namespace, home, flags, _joined(commands)), None, ASKER)]
+    return [
+        ClientRequest(
+            RedisRead(space.namespace, home, flags, _joined(commands)), None, PROTOCOL_LIMITS
+        )
+    ]
 
 
 def _joined(commands: list[bytes]) -> bytes:
-    """Empties the list, which would double the memory of a large transaction under way."""
+    """Empties the list, which would double the memory of a large transaction in progress."""
     packed = b"".join([array_header(len(commands)), *commands])
     commands.clear()
     return packed

@@ -114,7 +114,7 @@ class WebSocketHandler(PushingHandler):
         return self._socket.state is not State.OPEN
 
     def _read(self, data: bytes, items: list[ReceivedRequest | DirectReply]) -> bool:
-        """Adds the requests of a message; false if the connection cannot go on."""
+        """Adds the requests of a message; false if the connection cannot continue."""
         found: list[ReceivedRequest | DirectReply] = []
         for at in range(0, len(data), _PORTION_BYTES):
             found += self._flo.receive(data[at : at + _PORTION_BYTES])
@@ -146,7 +146,7 @@ class WebSocketHandler(PushingHandler):
         return request
 
     def _answer(self, ids: list[int], encode: Callable[[Answer], bytes], answer: Answer) -> bytes:
-        """`ids` is emptied, as a refusal may replace the answer in a second call."""
+        """`ids` is emptied, as a refusal may replace the response in a second call."""
         if ids:
             request_id = ids.pop()
             self._open[request_id] -= 1

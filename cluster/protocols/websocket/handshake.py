@@ -35,7 +35,7 @@ def key_of(request: Request) -> bytes:
 def answer_handshake(
     request: Request, guard: OriginGuard, visitor: HttpCaller
 ) -> tuple[bool, bytes]:
-    """Whether the WebSocket is accepted, on any path, and the answer."""
+    """Whether the WebSocket is accepted, on any path, and the response."""
     has_origin = any(name == b"origin" for name, _ in request.headers)
     origin = request.header(b"origin") if has_origin else None
     objection = guard.objection(request.header(b"host"), origin, any_host=visitor.is_key_required)

@@ -1,7 +1,7 @@
 """Pushes the records of streams to one client.
 
 A subscription is a chain of blocked reads that the connection runs like the client's own requests.
-So nothing is buffered for a slow client: its next read waits until it has taken the last answer.
+So nothing is buffered for a slow client: its next read waits until it has taken the last response.
 """
 
 from __future__ import annotations
@@ -36,16 +36,18 @@ _OWN_IDS: Final = 1 << 64
 
 
 class _Subscription:
-    __slots__ = ("asker", "id", "is_held", "read", "read_id")
+    __slots__ = ("id", "is_held", "protocol_limits", "read", "read_id")
 
-    def __init__(self, number: int, read: StreamRead, asker: ProtocolLimits, read_id: int) -> None:
+    def __init__(
+        self, number: int, read: StreamRead, protocol_limits: ProtocolLimits, read_id: int
+    ) -> None:
         self.id = number
         self.read = read
         """The next one."""
-        self.asker = asker
+        self.protocol_limits = protocol_limits
         self.read_id = read_id
         self.is_held = False
-        """Records are there, but the client would take them for the answer to its request."""
+        """Records are there, but the client would take them for the response to its request."""
 
 
 class Subscriptions:
@@ -78,7 +80,7 @@ class Subscriptions:
             return DirectReply(self._message(request.encode(refusal)))
         self._made += 1
         read = body.read._replace(wait_ms=_WAIT_MS, end=None)
-        new = _Subscription(body.id, read, request.asker, _OWN_IDS + self._made)
+        new = _Subscription(body.id, read, request.protocol_limits, _OWN_IDS + self._made)
         self._by_id[body.id] = new
         request.body = StreamInfo(read.namespace, read.stream)
         request.encode = partial(self._begin, new, request.encode)
@@ -93,7 +95,9 @@ class Subscriptions:
         if ended is None:
             return DirectReply(answer)
         cancel = CancelWait(ended.read_id)
-        return ReceivedRequest(cancel, None, request.asker, lambda _: answer, in_order=False)
+        return ReceivedRequest(
+            cancel, None, request.protocol_limits, lambda _: answer, in_order=False
+        )
 
     def answered(self, request_id: int) -> None:
         """Called when no request with this id is open any more."""
@@ -126,7 +130,7 @@ class Subscriptions:
                 ReceivedRequest(
                     each.read,
                     None,
-                    each.asker,
+                    each.protocol_limits,
                     partial(self._push, each),
                     in_order=False,
                     request_id=each.read_id,
@@ -152,7 +156,7 @@ class Subscriptions:
         frame = b""
         if records:
             frame = self._message(encode_answer(1, each.id, OP_OF_REQUEST[StreamRead], answer))
-            if not self._link.has_room(len(frame)):
+            if not self._link.has_capacity(len(frame)):
                 self._loop.call_later(_AGAIN_S, self._read, each)
                 return b""
             each.read = each.read._replace(start=_after(records[-1].id))

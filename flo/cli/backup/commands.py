@@ -225,7 +225,7 @@ def _document(cut: RestorePoint) -> dict[str, object]:
 
 
 class _BackupReporter:
-    """Prints each cut, and each trouble once until the next cut."""
+    """Prints each restore point, and each trouble once until the next restore point."""
 
     def __init__(self, settings: Settings, meter: ProgressMeter) -> None:
         self._format = settings.output_format
@@ -242,7 +242,7 @@ class _BackupReporter:
         output.flush()
 
     def warn(self, message: str) -> None:
-        # Numbers of tries and durations differ each time.
+        # Numbers of attempts and durations differ each time.
         kind = re.sub(r"[0-9.]+", "", message)
         if kind not in self._told and len(self._told) < 10:
             self._told.add(kind)

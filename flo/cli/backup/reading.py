@@ -157,7 +157,7 @@ def _refuse(settings: Settings, faults: list[DamagedError]) -> NoReturn:
 
 
 def _replay(manifests: list[Path], advance: Advance, *, is_required: bool) -> int:
-    """The number of cuts whose digests were compared."""
+    """The number of restore points whose digests were compared."""
     from cluster.restore.verifying import check_snapshots, try_restore
 
     try:

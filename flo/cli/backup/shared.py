@@ -31,8 +31,8 @@ DIRECTORY = click.Path(path_type=Path, file_okay=False)
 
 def parse_time(text: str, now: datetime) -> int:
     """Unix milliseconds. A time without a zone is local, like `now`. One that ends with seconds
-    means the end of that second, as the times of cuts are shown without their milliseconds. Raises
-    ValueError."""
+    means the end of that second, as the times of restore points are shown without their
+    milliseconds. Raises ValueError."""
     text, zone = text.strip(), ""
     if text.endswith("ago"):
         length = text.removesuffix("ago").strip()

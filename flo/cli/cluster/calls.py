@@ -17,7 +17,7 @@ from flo.wire.messages.member import (
 from flo.wire.status import Reason
 
 NODE_TIMEOUT_MS = 2000
-"""Timeout for the answer of one node: a node that hangs must not delay all others."""
+"""Timeout for the response of one node: a node that hangs must not delay all others."""
 
 
 async def change(client: FloClient, order: MembersChange) -> MembersChanged:
@@ -31,7 +31,7 @@ async def read(client: FloClient, timeout_ms: float | None = None) -> MembersSta
 
 
 async def read_at(client: FloClient, address: str, timeout_ms: float) -> MembersState | None:
-    """The answer of one node; None if it gives none."""
+    """The response of one node; None if it gives none."""
     with suppress(FloError):
         caller, node = client._open_caller(), parse_endpoint(address)
         answer = await caller.call_node(node, MembersRead(), timeout_ms=timeout_ms)

@@ -21,7 +21,7 @@ from flo.wire.status import Reason
 
 _POLL_S = 0.1
 _OF_ONE_NODE = (Reason.SHARD_BUSY, Reason.UNKNOWN_OP)
-"""The node is away, or of an earlier release."""
+"""The node is unreachable, or of an earlier release."""
 
 
 class _Outcome(NamedTuple):

@@ -265,7 +265,7 @@ def plan(views: Views) -> "Plan":
 
 
 def changes(views: Views) -> list[str]:
-    """What is under way without being wrong, a sentence each: drains, removals and moves."""
+    """What is in progress without being wrong, a sentence each: drains, removals and moves."""
     from cluster.findings import moves_in_words
 
     states = {"draining": "is drained: it leads no partitions", "leaving": "is being removed"}

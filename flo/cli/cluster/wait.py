@@ -31,7 +31,7 @@ class Goal(NamedTuple):
     plan: bool = False
     """All replicas are where the plan says, and all removals have ended."""
     leaders: bool = False
-    """Each partition is led by its preferred leader, unless that one is away or drains."""
+    """Each partition is led by its preferred leader, unless that one is unreachable or drains."""
     level: bool = False
     """All partitions have the level that was asked for."""
     gone: int = 0

@@ -88,7 +88,8 @@ def credentials_of(
 
 
 def key_of_secret_file(path: str, source: str) -> str:
-    """The key with all rights. Raises ConfigurationError, which names the `source` of the path."""
+    """The key with all permissions. Raises ConfigurationError, which names the `source` of the
+    path."""
     with _as_configuration_error():
         secret = read_key_file(path, source).strip()
     if len(secret) < SECRET_LENGTH_MIN:

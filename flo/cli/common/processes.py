@@ -74,7 +74,7 @@ class ProcessGroup(Generic[_M]):
         self.backoff = Backoff()
 
     def fill(self, most: int | None = None) -> None:
-        """Starts what is missing, unless a backoff is under way. Retiring processes do not count
+        """Starts what is missing, unless a backoff is in progress. Retiring processes do not count
         until there are twice as many processes as wanted. Raises OSError."""
         if monotonic() < self.backoff.resume_at:
             return

@@ -20,7 +20,7 @@ _TTL_TOLERANCE_MS = 5_000
 _ABSENT = "is missing"
 _OTHER_VALUE = "has another value"
 _HARMLESS = ("no such key", "BUSYGROUP", "The ID specified in XADD is equal or smaller")
-"""The key has expired, or an attempt whose answer was lost has done the work."""
+"""The key has expired, or an attempt whose response was lost has done the work."""
 
 
 class Copier:

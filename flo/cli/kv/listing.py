@@ -99,7 +99,7 @@ async def _values(
     try:
         return await client.kv.mget(names, options)
     except ServerError as error:
-        # One answer cannot hold all these values.
+        # One response cannot hold all these values.
         if error.reason is not Reason.FIELD_TOO_LONG or len(names) == 1:
             raise
     half = len(names) // 2

@@ -21,7 +21,7 @@ from flo.cli.runs.worker_state import (
 from flo.wire.messages.run_ids import format_id
 
 BLOCKED_AFTER_S = 1.0
-"""A process without a pulse for so long is blocked."""
+"""A process without a heartbeat for so long is blocked."""
 BLOCKED_MAX_S = 300.0
 """How long a run without a timeout may stay in a blocked process."""
 BESIDE_OVERDUE_S = 30.0
@@ -39,7 +39,7 @@ class Child:
         self.blocked_s = 0.0
         """Counted in looks, so that a freeze of the supervisor adds nothing."""
         self.kill_reason: str | None = None
-        self._pulse = 0
+        self._heartbeat = 0
         self._done_s = 0.0
         inherited = [state.address] if isinstance(state.address, int) else []
         self.process = subprocess.Popen(
@@ -62,12 +62,12 @@ class Child:
     def look(self) -> None:
         """Called once in each tick."""
         fields = self.state.fields
-        fields[Field.SUPERVISOR_PULSE] += 1
+        fields[Field.SUPERVISOR_HEARTBEAT] += 1
         if fields[Field.IS_FROZEN]:
             self.process.send_signal(signal.SIGCONT)
-        is_silent = self.is_loaded and fields[Field.PULSE] == self._pulse
+        is_silent = self.is_loaded and fields[Field.HEARTBEAT] == self._heartbeat
         self.blocked_s = self.blocked_s + TICK_S if is_silent else 0.0
-        self._pulse = fields[Field.PULSE]
+        self._heartbeat = fields[Field.HEARTBEAT]
         self.profile = self.profile or self.state.profile()
 
     def order(self, order: SupervisorCommand) -> None:
@@ -87,7 +87,7 @@ class Child:
         self.process.kill()
 
     def overdue(self) -> str | None:
-        """Why it must be replaced, if it is too blocked to notice that timed-out code goes on."""
+        """Why it must be replaced, if it is too blocked to notice that timed-out code continues."""
         if not self.is_blocked:
             return None
         before = monotonic() - OVERDUE_AFTER_S

@@ -30,7 +30,7 @@ _ENDED_FOR_S = 30.0
 
 
 class LeaseRenewer:
-    """A process renews its leases too, since the answer tells it of a cancelled run."""
+    """A process renews its leases too, since the response tells it of a cancelled run."""
 
     def __init__(self, gateway: Gateway, worker: bytes) -> None:
         self._gateway = gateway

@@ -107,7 +107,7 @@ class ProcessMonitor:
         """Until it is cancelled."""
         fields, most = self._state.fields, self._options.max_memory
         while True:
-            fields[Field.PULSE] += 1
+            fields[Field.HEARTBEAT] += 1
             if (host := self._host) is not None:
                 fields[Field.LOAD] = min(host.claimed, host.concurrency)
                 self._follow_timeouts(host)

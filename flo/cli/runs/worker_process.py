@@ -83,8 +83,8 @@ def _follow(state: SharedState, supervisor: int) -> NoReturn:
     fields, seen, silent = state.fields, 0, 0
     while True:
         time.sleep(_LOOK_EVERY_S)
-        pulse = fields[Field.SUPERVISOR_PULSE]
-        seen, silent = pulse, (silent + 1 if pulse == seen else 0)
+        heartbeat = fields[Field.SUPERVISOR_HEARTBEAT]
+        seen, silent = heartbeat, (silent + 1 if heartbeat == seen else 0)
         # On Windows a process keeps the id of its parent, which may be a mere launcher.
         if os.getppid() != supervisor if IS_POSIX else silent >= _LOOKS_TO_EXIT:
             os._exit(output.EXIT_FAILED)

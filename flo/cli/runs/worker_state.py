@@ -29,13 +29,13 @@ PASSED_SIGNALS = [each for each in signal.Signals if each.name in ("SIGHUP", "SI
 
 class Field(IntEnum):
     # Written by the supervisor:
-    SUPERVISOR_PULSE = 0
+    SUPERVISOR_HEARTBEAT = 0
     ORDER = 1
     IS_LISTED = 2
     IS_FIRST = 3
     """No other process has imported this code."""
     # Written by the process:
-    PULSE = 4
+    HEARTBEAT = 4
     """Rises while its event loop runs."""
     IS_LOADED = 5
     """It has imported the app."""

@@ -57,7 +57,7 @@ def _read(path: str) -> tuple[bytes, Heading]:
     argument, file = (STDIN, None) if path == STDIN else (None, Path(path))
     source = value_of(argument, file, is_parsed=True)
     if b"cron" in source:
-        # For its warnings, which the node only logs. Mistakes come with the node's answer.
+        # For its warnings, which the node only logs. Mistakes come with the node's response.
         with suppress(ImportError):
             load_checker()(source)
     try:

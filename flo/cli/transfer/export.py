@@ -33,7 +33,7 @@ _BLOCK_BYTES = 256 << 10
 
 
 class _Origin(NamedTuple):
-    """A cluster, or a cut of its backup."""
+    """A cluster, or a restore point of its backup."""
 
     cluster_id: object
     cut_ms: int | None
@@ -128,7 +128,7 @@ class _Job:
             target, begun = export_file.reopen(self._file)
             target.close()
         if begun is not None and at_ms is None:
-            at_ms = begun.cut_ms  # The backup may have later cuts by now.
+            at_ms = begun.cut_ms  # The backup may have later restore points by now.
 
         def check(cluster_id: str, cut_ms: int) -> None:
             if begun is not None:

@@ -1,4 +1,4 @@
-"""Opens a cut of a backup for `flo export --from` and `flo import DIR`."""
+"""Opens a restore point of a backup for `flo export --from` and `flo import DIR`."""
 
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -22,7 +22,7 @@ class PartialExport(NamedTuple):
     """The last object."""
     is_complete: bool
     cut_ms: int | None = None
-    """The time of its cut, if it comes from a backup."""
+    """The time of its restore point, if it comes from a backup."""
 
 
 def check_new(path: Path, *, force: bool) -> None:

@@ -127,7 +127,7 @@ async def _run(
 ) -> None:
     """Runs forever. At the end, all nodes are stopped, and the terminal is restored."""
     screen = _screen(plain=plain)
-    company = LocalClusterMonitor(children, screen, secret)
+    cluster_monitor = LocalClusterMonitor(children, screen, secret)
     started: list[Child] = []
     watches: list[asyncio.Task[None]] = []
     loop = asyncio.get_running_loop()
@@ -136,8 +136,8 @@ async def _run(
             for child in children:
                 await child.start((*arguments, "--secret-file", str(secret)))
                 started.append(child)
-                watches.append(loop.create_task(child.watch(company.news)))
-            await company.run()
+                watches.append(loop.create_task(child.watch(cluster_monitor.news)))
+            await cluster_monitor.run()
     except asyncio.CancelledError:
         echo("stopping all nodes (Ctrl-C again kills them) ...")
         raise

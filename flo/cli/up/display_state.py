@@ -34,7 +34,7 @@ class DisplayState(NamedTuple):
 
 
 class StatusSample(NamedTuple):
-    """The answers of the nodes at one time, in seconds of the clock."""
+    """The responses of the nodes at one time, in seconds of the clock."""
 
     at_s: float
     partitions: Sequence[Partition]
@@ -104,7 +104,7 @@ def _rate(
     before: StatusSample,
     count: Callable[[Replica], int],
 ) -> float | None:
-    """Requests per second to the partitions that it leads; None without two answers."""
+    """Requests per second to the partitions that it leads; None without two responses."""
     elapsed_s = now.at_s - before.at_s
     if node not in before.answered or elapsed_s <= 0:
         return None

@@ -29,7 +29,7 @@ _PARTITIONS_PER_INTERVAL = 128
 
 
 class LocalClusterMonitor:
-    """Monitors the nodes of one cluster. With their `secret` it goes on when they get keys."""
+    """Monitors the nodes of one cluster. With their `secret` it continues when they get keys."""
 
     def __init__(
         self, children: Sequence[Child], screen: Screen, secret: Path | None = None

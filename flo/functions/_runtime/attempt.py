@@ -60,7 +60,7 @@ _logger = logging.getLogger("flo.worker")
 
 
 class Attempt:
-    """Claims a seat when it is made."""
+    """Claims a concurrency slot when it is made."""
 
     def __init__(self, host: Host, function: Function[Any, Any], task: Task) -> None:
         self._host = host
@@ -74,7 +74,7 @@ class Attempt:
         """One of those that a wind-down of the saga cannot have begun."""
         self._scope = Scope(host, function, task)
         self.task = task
-        self.seat = ConcurrencySlot(host)
+        self.slot = ConcurrencySlot(host)
         self.is_reporting = False
         self.error: BaseException | None = None
 
@@ -82,7 +82,7 @@ class Attempt:
         return f"run {format_id(self.task.run)} of {self._function.name!r}"
 
     async def run(self) -> None:
-        """Needs the seat, and leaves it before the last report."""
+        """Needs the concurrency slot, and leaves it before the last report."""
         outer = running.get()
         self.enter()
         self._scope.progress = progress = ProgressWriter(self._journal)
@@ -171,7 +171,7 @@ class Attempt:
         return ending
 
     def _report(self, ending: TaskOutcome) -> Awaitable[None]:
-        self.seat.leave()
+        self.slot.leave()
         self.is_reporting = True
         return self._journal.report(ending)
 
@@ -325,7 +325,7 @@ class Attempt:
         if self._may_meet_timed_out_code(steps) and await self.timeouts.is_marked():
             return _AFTER_TIMED_OUT_CODE
         replay = self._replay = self._scope.replay = Replay(
-            self._host, task, self._journal, self.seat, self._function._policy
+            self._host, task, self._journal, self.slot, self._function._policy
         )
         if self._scope.progress is not None:
             self._scope.progress.replay = replay
@@ -384,7 +384,7 @@ class Attempt:
             saga.begin(journal, failure.output)
         backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
         rules = StepOptions(settings.attempts, backoff_ms, settings.task_ms or None)
-        rollback = saga.Rollback(self._host, self.task, journal, self.seat, replay.policy)
+        rollback = saga.Rollback(self._host, self.task, journal, self.slot, replay.policy)
         try:
             return await rollback.run(replay.undos, rules)
         finally:

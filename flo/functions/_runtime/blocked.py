@@ -1,4 +1,5 @@
-"""The runs that a worker could not replay, and its tries of those that other workers could not."""
+"""The runs that a worker could not replay, and its attempts of those that other workers could
+not."""
 
 import asyncio
 import logging
@@ -37,7 +38,7 @@ class BlockedRuns:
 
     @property
     def pause_ms(self) -> int:
-        """The shortest time until the next try of a blocked run."""
+        """The shortest time until the next attempt of a blocked run."""
         return max(_PAUSE_MS, _PAUSE_MS_PER_RUN * (len(self._new) + len(self._old)))
 
     def has(self, run: bytes, step_count: int) -> bool:

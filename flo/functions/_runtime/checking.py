@@ -178,13 +178,13 @@ class Check:
         attempt = Attempt(self._host, function, task)
         attempt.enter()
         try:
-            if not attempt.seat.is_taken:
-                await attempt.seat.take()
+            if not attempt.slot.is_taken:
+                await attempt.slot.take()
             ending = await attempt._drive()
         except _WouldWriteError:
             ending = TaskOutcome(Next.GO_ON)
         finally:
-            attempt.seat.leave()
+            attempt.slot.leave()
         return ending, None if attempt._replay is None else attempt._replay.matcher.found
 
     async def _task(self, run: bytes) -> wire.Task | None:

@@ -73,7 +73,7 @@ class _Position(NamedTuple):
     seen_ms: int
     """The latest end that a search has seen. The next search sees all ends up to it."""
     timed_out: int
-    """The count at the last search; -1 while one is under way."""
+    """The count at the last search; -1 while one is in progress."""
     next_ms: int
     """No search begins earlier."""
 

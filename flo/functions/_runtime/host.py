@@ -1,4 +1,4 @@
-"""What the tasks of one worker share: its name, its threads, and its seats."""
+"""What the tasks of one worker share: its name, its threads, and its concurrency slots."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -18,7 +18,7 @@ from flo.functions._runtime.unread_checks import UnreadChecks
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal
 
-_THREADS_PER_SEAT = 4
+_THREADS_PER_SLOT = 4
 _THREADS_SPARE = 256
 """Threads start when they are needed. A run may use several, for steps side by side."""
 
@@ -40,12 +40,12 @@ class Host:
         """The value of the app's lifespan."""
         self.slots = ConcurrencyLimiter(concurrency)
         self.claimed = 0
-        """Tasks that have a seat or wait for one."""
+        """Tasks that have a concurrency slot or wait for one."""
         self.blocks = BlockedRuns()
         self.unread_checks = UnreadChecks()
         self.freed = asyncio.Event()
         self.timed_out = TimedOutCalls()
-        self._threads = Threads(_THREADS_PER_SEAT * concurrency + _THREADS_SPARE)
+        self._threads = Threads(_THREADS_PER_SLOT * concurrency + _THREADS_SPARE)
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         """Tries a step once; `flo.testing` replaces steps by name."""

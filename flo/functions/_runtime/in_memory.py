@@ -57,7 +57,7 @@ class InMemoryRun:
     def is_busy(self) -> bool:
         if self.attempt is None or self.state is not RunState.HELD:
             return False
-        return self.attempt.seat.is_taken or self.watched != self.order
+        return self.attempt.slot.is_taken or self.watched != self.order
 
     def continue_as_new(self, data: bytes, now_ms: int) -> None:
         self.continuations += 1

@@ -30,7 +30,7 @@ from flo.functions._store.step_ids import (
     UNDO,
 )
 from flo.functions._store.values import cut
-from flo.functions.outbox import ROOM_BYTES, UnsentMessage, letter_of
+from flo.functions.outbox import ROOM_BYTES, UnsentMessage, unsent_of
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import decode_listen, encode_listen
 from flo.wire.messages.run_ids import slot_of_id
@@ -86,11 +86,11 @@ def blocked(reason: str) -> TaskOutcome:
 class Entry:
     """A stored or new step. `turn` orders the ends of entries, and is 0 until that is known."""
 
-    __slots__ = ("letter", "number", "step", "turn")
+    __slots__ = ("number", "step", "turn", "unsent")
 
-    def __init__(self, step: wire.Step | wire.NewStep, letter: UnsentMessage | None = None) -> None:
+    def __init__(self, step: wire.Step | wire.NewStep, unsent: UnsentMessage | None = None) -> None:
         self.step = step
-        self.letter = letter
+        self.unsent = unsent
         self.number: int | None = None
         """None until a report takes it along."""
         self.turn = 0
@@ -106,7 +106,7 @@ def _is_emit(step: wire.Step | wire.NewStep) -> bool:
 
 
 class Journal:
-    """Only one report or read may be under way at a time."""
+    """Only one report or read may be in progress at a time."""
 
     # Without slots, CPython gives each instance of more than 30 attributes a slow dict.
     __slots__ = (
@@ -188,11 +188,11 @@ class Journal:
         self.mismatches: dict[bytes, tuple[int, bytes]] = {}
         """Number and output of the steps that record them, by id."""
         self.given_up: Sequence[range] = ()
-        """The steps without which the run goes on: from an accepted one to its record."""
+        """The steps without which the run continues: from an accepted one to its record."""
         self.notes: tuple[wire.Note, ...] = ()
         """For the next report."""
         self.traceback: bytes | None = None
-        """Of the latest failure. A report has room for one."""
+        """Of the latest failure. A report has capacity for one."""
         self.new_progress: bytes | None = None
         """The latest that the code has set, from any thread."""
         self.expects_undo = False
@@ -287,8 +287,8 @@ class Journal:
             self.undos[step.id.removeprefix(COMPENSATE)] = step.name
         return step.id in (ROLLBACK, ROLLED_BACK)
 
-    def add(self, step: wire.NewStep, letter: UnsentMessage | None = None) -> Entry:
-        entry = Entry(step, letter)
+    def add(self, step: wire.NewStep, unsent: UnsentMessage | None = None) -> Entry:
+        entry = Entry(step, unsent)
         self.has_advanced |= step.status != _OPEN
         if self.progress is not None and (step.id[:1] != b"@" or step.id.startswith(COMPENSATE)):
             self.progress.note_step()
@@ -393,24 +393,24 @@ class Journal:
     async def _report(self, ending: TaskOutcome) -> None:
         gateway = self._host.gateway
         while self.has_news:
-            emits = any(entry.letter and entry.letter.event for _, entry in self._unsent)
+            emits = any(entry.unsent and entry.unsent.event for _, entry in self._unsent)
             triggers = await insist(gateway.events.triggers) if emits else None
             gateway.events.has_emitted |= emits
             abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
-            steps, letters, room = self._next_batch(triggers)
+            steps, unsent_messages, room = self._next_batch(triggers)
             is_last = not self.has_news and len(ending.output) <= room
-            end = await self._place_among_events(steps, letters.values())
+            end = await self._place_among_events(steps, unsent_messages.values())
             posts: list[wire.Post] = []
-            for at, letter in letters.items():
+            for at, unsent in unsent_messages.items():
                 try:
-                    await insist(partial(letter.prepare, gateway))
+                    await insist(partial(unsent.prepare, gateway))
                 except NotFoundError:
                     # The run fails at this start, and keeps what it has done before.
                     self.marks.cut(self._numbered - len(steps) + at)
                     await self._send(GO_ON, steps[:at], abandoned, posts)
                     raise
-                post = letter.post_after(gateway, end)
-                if letter.inherits_priority and self._policy.inherit_priority:
+                post = unsent.post_after(gateway, end)
+                if unsent.inherits_priority and self._policy.inherit_priority:
                     post = cast(wire.RunStart, post)._replace(priority=await self._own_priority())
                 posts.append(post)
             await self._send(ending if is_last else GO_ON, steps, abandoned, posts)
@@ -482,12 +482,12 @@ class Journal:
         return COMPENSATES if wanted else b"" if ending.next is Next.WAIT else None
 
     async def _place_among_events(
-        self, steps: list[wire.NewStep], letters: Iterable[UnsentMessage]
+        self, steps: list[wire.NewStep], unsent_messages: Iterable[UnsentMessage]
     ) -> bytes:
         """Returns where the events end, if the report needs that, and writes it into the steps."""
         gateway = self._host.gateway
         placed = [at for at, step in enumerate(steps) if _listens(step) or _is_emit(step)]
-        listens = any(letter.may_listen(gateway) for letter in letters)
+        listens = any(unsent.may_listen(gateway) for unsent in unsent_messages)
         if not placed and not listens:
             return b""
         if listens and self._emitted:
@@ -509,40 +509,40 @@ class Journal:
     def _next_batch(
         self, triggers: "Triggers | None"
     ) -> tuple[list[wire.NewStep], dict[int, UnsentMessage], int]:
-        """Takes what fits into one report: steps, their letters by index, and the room left."""
+        """Takes what fits into one report: steps, their letters by index, and the capacity left."""
         steps: list[wire.NewStep] = []
-        letters: dict[int, UnsentMessage] = {}
+        unsent_messages: dict[int, UnsentMessage] = {}
         room, gateway, has_emit = ROOM_BYTES, self._host.gateway, False
         room -= self.marks.size_for(self._numbered)
         while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
             step, entry = self._unsent[0]
             size = _STEP_BYTES + len(step.id) + len(step.name) + len(step.output)
-            letter = entry.letter
-            if letter is not None:
-                if has_emit and letter.may_listen(gateway):
+            unsent = entry.unsent
+            if unsent is not None:
+                if has_emit and unsent.may_listen(gateway):
                     break
-                if letter.event is not None:
+                if unsent.event is not None:
                     assert triggers is not None, (
                         "triggers must be loaded before a batch that emits an event"
                     )
-                    event = gateway.events.with_starts(letter.event, triggers)
-                    letter, has_emit = letter_of(letter.name, gateway.events.append_of(event)), True
-                size += letter.size
+                    event = gateway.events.with_starts(unsent.event, triggers)
+                    unsent, has_emit = unsent_of(unsent.name, gateway.events.append_of(event)), True
+                size += unsent.size
             if size > room and steps:
                 break
             self._unsent.popleft()
             room -= size
             steps.append(step)
-            if letter is not None:
-                letters[len(steps) - 1] = letter
-            entry.number, entry.letter = self._numbered, None
+            if unsent is not None:
+                unsent_messages[len(steps) - 1] = unsent
+            entry.number, entry.unsent = self._numbered, None
             self._numbered += 1
             if mark := self.new_marks.pop(step.id, PLAIN if step.kind in _WAITS else None):
                 self.marks.put(entry.number, mark)
                 room -= len(mark.code)
             if not entry.turn:
                 self._unsettled[entry.number] = entry
-        return steps, letters, room
+        return steps, unsent_messages, room
 
     def _with_marks(self, body: wire.RunReport) -> tuple[wire.RunReport, int]:
         """Joins the two parts of the memo, if one of them has changed. Also returns the number of

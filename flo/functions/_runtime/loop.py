@@ -25,7 +25,8 @@ from flo.wire.messages.run import RunTake, ServedFunction, Task
 from flo.wire.run_terms import TAKE_MAX, Suspects
 
 _PATIENCE_S = 0.25
-"""Takes of several partitions may bring more than there are seats. The rest goes back then."""
+"""Takes of several partitions may bring more than there are concurrency slots. The rest goes back
+then."""
 _SUSPECTS_EVERY_S = 1.0
 _LISTED_WITHIN_S = 10.0
 """A worker enters the list of workers when its functions and triggers are defined, or after this
@@ -75,7 +76,7 @@ class WorkerLoop:
         self._leases: dict[int, RunLeaseRenewer] = {}
         """By partition."""
         self._turns = PollerFairness(self._room)
-        self._takers: list[asyncio.Task[None]] = []
+        self._pollers: list[asyncio.Task[None]] = []
         self._keepers: list[asyncio.Task[None]] = []
         self._stopped = asyncio.Event()
         self._failure: BaseException | None = None
@@ -84,7 +85,7 @@ class WorkerLoop:
         """Returns after `stop`, when its tasks have ended. Raises a permanent error."""
         if self._monitor is not None:
             self._monitor.attach(self._host)
-        self._spawn(self._takers, self._open())
+        self._spawn(self._pollers, self._open())
         try:
             await self._stopped.wait()
             while healthy := self._healthy():
@@ -110,8 +111,8 @@ class WorkerLoop:
         return [task for task, attempt in self._working.items() if not attempt.timeouts.is_hung]
 
     def _stop_taking(self) -> None:
-        for taker in self._takers:
-            taker.cancel()
+        for poller in self._pollers:
+            poller.cancel()
         self._stopped.set()
 
     def _spawn(
@@ -143,7 +144,7 @@ class WorkerLoop:
         for partition, found in served.items():
             defined = asyncio.Event()
             announcing.append(self._spawn(self._keepers, _define(ownership, partition, defined)))
-            self._spawn(self._takers, self._keep_defined(ownership, partition, announcing[-1]))
+            self._spawn(self._pollers, self._keep_defined(ownership, partition, announcing[-1]))
             self._leases[partition] = RunLeaseRenewer(
                 gateway, partition, self._host.worker, _logger
             )
@@ -152,15 +153,15 @@ class WorkerLoop:
                 gateway, partition, {it.function: it.version or 0 for it in found}
             )
             self._spawn(
-                self._takers, lines.follow(self._host.worker, self._host.blocks, self._room)
+                self._pollers, lines.follow(self._host.worker, self._host.blocks, self._room)
             )
             for at in range(0, len(found), TAKE_MAX):
                 some = tuple(found[at : at + TAKE_MAX])
                 takes.append(
                     RunTake(gateway.namespace, partition, some, self._host.worker, 1, self._labels)
                 )
-                self._spawn(self._takers, self._take(takes[-1], defined))
-        self._spawn(self._takers, self._take_suspects(takes))
+                self._spawn(self._pollers, self._take(takes[-1], defined))
+        self._spawn(self._pollers, self._take_suspects(takes))
         self._spawn(self._keepers, self._stay_listed(announcing))
         self._spawn(self._keepers, self._presence.warn())
         for runner in self._runners:
@@ -212,7 +213,7 @@ class WorkerLoop:
                         await asyncio.wait([self._begin(take.slot, found.tasks[0], None)])
 
     def _begin(self, partition: int, task: Task, batch: Batch | None) -> asyncio.Task[None]:
-        """A task without a batch waits for its seat however long."""
+        """A task without a batch waits for its concurrency slot however long."""
         attempt = Attempt(self._host, self._functions[task.function], task)
         leases = self._leases[partition]
         working = self._loop.create_task(self._serve(leases, attempt, batch))
@@ -230,19 +231,19 @@ class WorkerLoop:
         leases.forget(attempt.task)
         if self._monitor is not None:
             self._monitor.forget(attempt)
-        attempt.seat.leave()
+        attempt.slot.leave()
 
     async def _serve(self, leases: RunLeaseRenewer, attempt: Attempt, batch: Batch | None) -> None:
         if batch and batch.outranked and attempt.task.run in await asyncio.shield(batch.outranked):
             await _give_back(leases, attempt)
             return
-        if not attempt.seat.is_taken:
+        if not attempt.slot.is_taken:
             with suppress(TimeoutError):
                 async with asyncio.timeout(None if batch is None else _PATIENCE_S):
-                    await attempt.seat.take()
-            if batch and not attempt.seat.is_taken:
-                batch.on_no_seat(attempt.task)
-        if attempt.seat.is_taken and not self._host.stopping:
+                    await attempt.slot.take()
+            if batch and not attempt.slot.is_taken:
+                batch.on_no_slot(attempt.task)
+        if attempt.slot.is_taken and not self._host.stopping:
             if self._monitor is not None:
                 self._monitor.begin(attempt)
             await attempt.run()
@@ -252,11 +253,11 @@ class WorkerLoop:
     async def _leave(self) -> None:
         """Healthy tasks are left only if the worker was cancelled; others get their runs at once.
         The lease of a hung task expires, so that its attempt counts."""
-        tasks = [*self._takers, *self._keepers, *self._healthy()]
+        tasks = [*self._pollers, *self._keepers, *self._healthy()]
         hung = {lease_of(each.task) for each in self._working.values() if each.timeouts.is_hung}
         left = {
-            keeper: [lease for lease in keeper.leases if lease not in hung]
-            for keeper in self._leases.values()
+            renewer: [lease for lease in renewer.leases if lease not in hung]
+            for renewer in self._leases.values()
         }
         for task in {*tasks, *self._working}:
             task.cancel()
@@ -264,8 +265,8 @@ class WorkerLoop:
             await asyncio.wait(tasks)
             with suppress(FloError, TimeoutError):
                 async with asyncio.timeout(LEAVE_S):
-                    for keeper, leases in left.items():
-                        await keeper.release(leases)
+                    for renewer, leases in left.items():
+                        await renewer.release(leases)
                     if self._monitor is None:
                         await self._presence.leave()
         finally:

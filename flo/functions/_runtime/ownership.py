@@ -91,7 +91,7 @@ class Ownership:
         self._gateway = gateway
         self._worker = worker
         self._url = url
-        self._roster = LiveWorkers(gateway)
+        self._live_workers = LiveWorkers(gateway)
         self._said: set[tuple[str, Owner | None]] = set()
         self._claims: dict[int, list[_Claim]] = {}
         for each in functions:
@@ -178,7 +178,7 @@ class Ownership:
     async def _look(self, partition: int) -> dict[_Claim, list[Peer]]:
         """Takes what is due to this worker, and returns what others hold."""
         claims = await self._read(partition)
-        peers = await self._roster.read() if any(each.is_disputed for each in claims) else []
+        peers = await self._live_workers.read() if any(each.is_disputed for each in claims) else []
         due: list[_Claim] = []
         held: dict[_Claim, list[Peer]] = {}
         for claim in claims:
@@ -233,7 +233,7 @@ class Ownership:
     ) -> dict[_Claim, list[Peer]]:
         """Of those claims that have any. With `is_patient` it waits until that is certain."""
         while claims:
-            peers = await self._roster.read()
+            peers = await self._live_workers.read()
             found = {each: some for each in claims if (some := self._holders_among(peers, each))}
             if not is_patient or all(any(p.is_certain for p in some) for some in found.values()):
                 return found

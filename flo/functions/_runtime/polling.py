@@ -22,14 +22,14 @@ _TURN_S = 1.0
 class Batch(NamedTuple):
     """What the tasks of one take share."""
 
-    on_no_seat: Callable[[Task], None]
+    on_no_slot: Callable[[Task], None]
     outranked: asyncio.Task[set[bytes]] | None = None
     """Of an extra take: finds the runs that must be given back."""
 
 
 class PollerFairness:
-    """All takers ask when a seat is free, and the fastest one gets it. One that had to give a task
-    back is owed a *turn*, in which it asks alone."""
+    """All pollers ask when a concurrency slot is free, and the fastest one gets it. One that had to
+    give a task back is owed a *turn*, in which it asks alone."""
 
     def __init__(self, room: Callable[[], Awaitable[int]]) -> None:
         self._room = room
@@ -39,30 +39,30 @@ class PollerFairness:
         self._timer: asyncio.TimerHandle | None = None
         self._ended = asyncio.Event()
 
-    def owe(self, taker: "TaskPoller") -> None:
-        self._owed[taker] = None
+    def owe(self, poller: "TaskPoller") -> None:
+        self._owed[poller] = None
 
-    async def wait(self, taker: "TaskPoller") -> tuple[int, bool]:
+    async def wait(self, poller: "TaskPoller") -> tuple[int, bool]:
         """Returns how many tasks it may take, and whether this is its turn."""
-        self._waiting.add(taker)
+        self._waiting.add(poller)
         while True:
             room = await self._room()
             first = self._holder
             if first is None and self._owed:
                 first = next((each for each in self._owed if each in self._waiting), None)
-            if first is None or first is taker:
+            if first is None or first is poller:
                 break
             self._ended.clear()
             await self._ended.wait()
-        self._waiting.remove(taker)
-        if first is taker and self._holder is None:
-            self._holder = taker
+        self._waiting.remove(poller)
+        if first is poller and self._holder is None:
+            self._holder = poller
             self._timer = asyncio.get_running_loop().call_later(_TURN_S, self._let_others_ask)
-        return room, first is taker
+        return room, first is poller
 
-    def end(self, taker: "TaskPoller") -> None:
-        self._owed.pop(taker, None)
-        if self._holder is taker:
+    def end(self, poller: "TaskPoller") -> None:
+        self._owed.pop(poller, None)
+        if self._holder is poller:
             self._let_others_ask()
 
     def _let_others_ask(self) -> None:
@@ -93,7 +93,7 @@ class TaskPoller:
 
     async def run(self) -> None:
         """Until it is cancelled. Raises permanent refusals."""
-        usual = Batch(partial(self._note_no_seat, was_extra=False))
+        usual = Batch(partial(self._note_no_slot, was_extra=False))
         while True:
             limit, is_turn = await self._turns.wait(self)
             if names := self._rotation.extra(monotonic()):
@@ -118,7 +118,7 @@ class TaskPoller:
         if tasks:
             runs = [task.run for task in tasks]
             finding = asyncio.create_task(outranked(self._read, runs, self._backlog_run))
-            batch = Batch(partial(self._note_no_seat, was_extra=True), finding)
+            batch = Batch(partial(self._note_no_slot, was_extra=True), finding)
             working = {task.run: self._begin(task, batch) for task in tasks}
             if lower := await asyncio.shield(finding):
                 # The next take would overtake them on their way back.
@@ -140,6 +140,6 @@ class TaskPoller:
     def _read(self, run: bytes) -> Awaitable[RunDetails]:
         return self._gateway.ask(RunGet(self._take.namespace, run), self._take.slot)
 
-    def _note_no_seat(self, task: Task, *, was_extra: bool) -> None:
+    def _note_no_slot(self, task: Task, *, was_extra: bool) -> None:
         self._rotation.note_given_back(task.function, was_extra=was_extra)
         self._turns.owe(self)

@@ -27,7 +27,7 @@ _logger = logging.getLogger("flo.worker")
 
 
 class WorkerRegistration:
-    """An entry in the list of workers. The work goes on whatever fails here."""
+    """An entry in the list of workers. The work continues whatever fails here."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class WorkerRegistration:
         self._is_stopping = is_stopping
         self.registration = registration
         self.listed = asyncio.Event()
-        """Set once the first registration has an answer."""
+        """Set once the first registration has a response."""
 
     async def keep(self, drain: Callable[[], None]) -> None:
         """Runs until it is cancelled."""

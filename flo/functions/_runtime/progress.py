@@ -34,7 +34,7 @@ class Progress:
         marks: StepFingerprints,
         given_up: Sequence[range],
     ) -> None:
-        """`given_up` has the numbers of steps without which the run was told to go on."""
+        """`given_up` has the numbers of steps without which the run was told to continue."""
         self._stored = stored
         self._count = count
         self._marks = marks

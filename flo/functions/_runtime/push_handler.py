@@ -51,7 +51,7 @@ class Route:
         self._app = app
         self._key = key
         self._connect = connect
-        # The engine limits the calls, and only a task that it holds gets a seat.
+        # The engine limits the calls, and only a task that it holds gets a concurrency slot.
         self._host = Host(gateway, b"endpoint", CONCURRENCY_MAX)
         self.blocks = self._host.blocks
         self._serving: set[Lease] = set()
@@ -169,10 +169,10 @@ class Route:
     async def _run(self, attempt: Attempt, lease: Lease) -> None:
         """Keeps the lease too, so that the task outlasts the engine that has posted it."""
         working = asyncio.create_task(_work(attempt), name="flo endpoint")
-        working.add_done_callback(lambda _: attempt.seat.leave())
-        keeper = RunLeaseRenewer(self._gateway, slot_of_id(lease.run), pushing.WORKER, _logger)
-        keeper.hold(attempt.task, attempt, working)
-        keeping = asyncio.create_task(keeper.run(), name="flo endpoint lease")
+        working.add_done_callback(lambda _: attempt.slot.leave())
+        renewer = RunLeaseRenewer(self._gateway, slot_of_id(lease.run), pushing.WORKER, _logger)
+        renewer.hold(attempt.task, attempt, working)
+        keeping = asyncio.create_task(renewer.run(), name="flo endpoint lease")
         try:
             await asyncio.wait([working])
         finally:
@@ -187,8 +187,8 @@ class Route:
 
 
 async def _work(attempt: Attempt) -> None:
-    if not attempt.seat.is_taken:
-        await attempt.seat.take()
+    if not attempt.slot.is_taken:
+        await attempt.slot.take()
     await attempt.run()
 
 

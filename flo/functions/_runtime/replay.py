@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from flo.functions._runtime.saga import Undo
 
 CHECKPOINT_S = 0.05
-"""How long a new step stays unreported while the function goes on."""
+"""How long a new step stays unreported while the function continues."""
 _LOOK_S = 0.5
 """Between looks at branches that wait for something unknown, and at a pause."""
 _CALM_PASSES = 4
@@ -102,7 +102,7 @@ class Replay:
         "_must_sync",
         "_news",
         "_ready",
-        "_seat",
+        "_slot",
         "_timer",
         "_waiting",
         "_watch",
@@ -128,7 +128,7 @@ class Replay:
     )
 
     def __init__(
-        self, host: Host, task: Task, journal: Journal, seat: ConcurrencySlot, policy: Policy
+        self, host: Host, task: Task, journal: Journal, slot: ConcurrencySlot, policy: Policy
     ) -> None:
         self.policy = policy
         self.host = host
@@ -157,7 +157,7 @@ class Replay:
         self.refusal: ValidationError | None = None
         """Why a strict run fails without a rollback."""
         self.has_received = False
-        self._seat = seat
+        self._slot = slot
         self._loop = asyncio.get_running_loop()
         self._news: asyncio.Future[None] | None = None
         self._ending: TaskOutcome | None = None
@@ -221,7 +221,7 @@ class Replay:
         if not self.tree.is_closed and (mismatch := self.matcher.compare(step_id, mark)):
             self._block_for(mismatch)
 
-    def add(self, step: NewStep, letter: UnsentMessage | None = None) -> Entry:
+    def add(self, step: NewStep, unsent: UnsentMessage | None = None) -> Entry:
         self.check_open()
         if self.is_sealed:
             raise asyncio.CancelledError
@@ -230,7 +230,7 @@ class Replay:
         if self.journal.count >= STEPS_MAX:
             self.refuse(too_many_steps(self.journal.count + 1))
         self._sync_soon()
-        return self.journal.add(step, letter)
+        return self.journal.add(step, unsent)
 
     def finish(self, step: NewStep, *, stored_first: bool = False) -> Entry:
         """Adds a step that has ended."""
@@ -253,7 +253,7 @@ class Replay:
             return False
         if self.journal.needs_guard:
             return False
-        return self._seat.is_taken and not (self._is_leaving or self.failure)
+        return self._slot.is_taken and not (self._is_leaving or self.failure)
 
     def may_see(self, entry: Entry) -> bool:
         """Whether `until` would return at once."""
@@ -451,8 +451,9 @@ class Replay:
         elif self._is_leaving:
             self.end(TaskOutcome(Next.RELEASE))
         else:
-            # The run cannot sleep, but the children that it waits for may need its seat.
-            self._seat.leave()
+            # The run cannot sleep, but the children that it waits for may need its concurrency
+            # slot.
+            self._slot.leave()
             await self._listen()
 
     async def _catch_up(self, activity: Activity) -> None:
@@ -485,8 +486,8 @@ class Replay:
         self.end(failure)
 
     async def _resume(self) -> None:
-        if not self._seat.is_taken:
-            await self._seat.take()
+        if not self._slot.is_taken:
+            await self._slot.take()
         elif self._ready:
             turn, _, parked = heappop(self._ready)
             parked.resume(turn)
@@ -496,7 +497,7 @@ class Replay:
                 parked.resume(0)
 
     def _least(self) -> int | None:
-        """How many pooled waits must end before some branch can go on."""
+        """How many pooled waits must end before some branch can continue."""
         pools = [each for each in self._waiting if each.is_pooled]
         missing = [each.need - sum(entry.turn > 0 for entry in each.entries) for each in pools]
         return min(missing, default=None)

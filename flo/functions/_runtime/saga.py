@@ -64,8 +64,8 @@ def register(replay: Replay, name: str, undo: Undo, mark: StepFingerprint) -> No
     if replay.is_sealed and replay.journal.stop is not None and key not in replay.journal.undos:
         # The run was stopped between the end of a step or a call and this registration.
         # The undo may be that of a post in between, which therefore leaves too.
-        for step, letter in replay.withheld:
-            replay.journal.give_turn(replay.journal.add(step, letter))
+        for step, unsent in replay.withheld:
+            replay.journal.give_turn(replay.journal.add(step, unsent))
         replay.withheld.clear()
         is_new = True
     if is_new:
@@ -134,7 +134,7 @@ class Rollback(Replay):
         return super().finish(step, stored_first=True)
 
     def _heed_stop(self) -> None:
-        """A rollback goes on through a cancel."""
+        """A rollback continues through a cancel."""
 
     async def run(self, undos: dict[bytes, Undo], rules: steps.StepOptions) -> TaskOutcome:
         """`rules` are those of the function, with its timeout. Raises what checkpoints raise."""

@@ -22,7 +22,7 @@ from flo.functions._store.event_records import Event, data_of
 from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprint
 from flo.functions._store.values import Codec, cut, describe, text_of
-from flo.functions.outbox import UnsentMessage, letter_of
+from flo.functions.outbox import UnsentMessage, unsent_of
 from flo.wire.messages.engine_terms import EventWait, encode_listen
 from flo.wire.messages.run import NewStep, RunStart, Step
 from flo.wire.messages.run_ids import format_id
@@ -205,11 +205,11 @@ def backoff_ms(first_ms: int, most_ms: int, failures: int, seed: bytes) -> int:
     return pause_ms - crc32(seed) % (pause_ms // 4 + 1)
 
 
-async def _wait(replay: Replay, new: NewStep, letter: UnsentMessage | None = None) -> Entry:
+async def _wait(replay: Replay, new: NewStep, unsent: UnsentMessage | None = None) -> Entry:
     entry = replay.journal.stored.pop(new.id, None)
     if entry is None:
         await replay.begin(new.id)
-        entry = replay.add(new, letter)
+        entry = replay.add(new, unsent)
     await replay.until((entry,))
     return entry
 
@@ -256,7 +256,8 @@ async def wait_for(
 
 
 async def _next_event(replay: Replay, new: NewStep) -> Entry:
-    """With early events, a wait that has heard what another one has taken goes on in a new part."""
+    """With early events, a wait that has heard what another one has taken continues in a new
+    part."""
     journal, place, ms = replay.journal, StepHeader(*new[:3]), new.ms
     part, until_ms = 0, None
     while True:
@@ -291,8 +292,8 @@ async def emit(replay: Replay, place: StepHeader, event: Event) -> str:
         # A stopping worker must not store the emit without a wait that follows it.
         await replay.begin(place.id)
     event = event._replace(source=format_id(replay.task.run))
-    letter = UnsentMessage(f"emit {event.name}", (), 0, None, event.id, event)
-    return remember(replay, place, event.id.encode(), letter).partition(b" ")[0].decode()
+    unsent = UnsentMessage(f"emit {event.name}", (), 0, None, event.id, event)
+    return remember(replay, place, event.id.encode(), unsent).partition(b" ")[0].decode()
 
 
 def _outcome(replay: Replay, entry: Entry, codec: Codec[_T], what: str) -> _T:
@@ -317,9 +318,9 @@ def _outcome(replay: Replay, entry: Entry, codec: Codec[_T], what: str) -> _T:
         raise StepError(name, str(error)) from None
 
 
-def _call_letter(target: Target, start: RunStart, *, inherits: bool = True) -> UnsentMessage:
+def _call_message(target: Target, start: RunStart, *, inherits: bool = True) -> UnsentMessage:
     # A name needs no check: the wait gets the refusal.
-    return letter_of("call", start, None if isinstance(target, str) else target, inherits=inherits)
+    return unsent_of("call", start, None if isinstance(target, str) else target, inherits=inherits)
 
 
 async def call(
@@ -332,7 +333,7 @@ async def call(
     inherits: bool,
 ) -> object:
     new = NewStep(*place, _OPEN, ms=ms, child=start.run)
-    entry = await _wait(replay, new, _call_letter(target, start, inherits=inherits))
+    entry = await _wait(replay, new, _call_message(target, start, inherits=inherits))
     return _outcome(replay, entry, result_codec(target), "result")
 
 
@@ -368,7 +369,7 @@ async def call_each(
                     start = replay.host.gateway.new_start(target, values[at])
                     admit(replay, place.part(at), verify_input, target, values[at], start.input)
                     new = NewStep(*place.part(at), _OPEN, ms=ms, child=start.run, pooled=True)
-                    entry = replay.add(new, _call_letter(target, start))
+                    entry = replay.add(new, _call_message(target, start))
                 window[at] = entry
             need = len(window) if begun == len(values) else max(1, len(window) // 2)
             turn = await replay.until(list(window.values()), need)
@@ -404,14 +405,14 @@ async def checkpoint(replay: Replay, place: StepHeader) -> None:
 
 
 def remember(
-    replay: Replay, place: StepHeader, output: bytes, letter: UnsentMessage | None = None
+    replay: Replay, place: StepHeader, output: bytes, unsent: UnsentMessage | None = None
 ) -> bytes:
     """Returns the output that this place had the first time; only then the letter leaves."""
     entry = replay.journal.stored.pop(place.id, None)
     if entry is not None:
         return entry.step.output
     if replay.is_sealed:
-        replay.withheld.append((NewStep(*place, _DONE, output), letter))
+        replay.withheld.append((NewStep(*place, _DONE, output), unsent))
     elif not replay.tree.is_closed:
-        replay.journal.give_turn(replay.add(NewStep(*place, _DONE, output), letter))
+        replay.journal.give_turn(replay.add(NewStep(*place, _DONE, output), unsent))
     return output

@@ -74,7 +74,8 @@ class TimeLimit:
 
 
 class TimedOutAwait(asyncio.Future[None]):
-    """Stands for timed-out code that a task awaits directly: the task cannot go on without it."""
+    """Stands for timed-out code that a task awaits directly: the task cannot continue without
+    it."""
 
 
 async def limited(

@@ -1,4 +1,5 @@
-"""Code that goes on after its timeout: counts it, and keeps other attempts from running with it."""
+"""Code that continues after its timeout: counts it, and keeps other attempts from running with
+it."""
 
 import asyncio
 import logging
@@ -128,9 +129,9 @@ class Timeouts:
             self._marked = [*(each for each in self._marked if not each.is_set()), marked]
             marker = markers.new_marker(markers.scope_of(self._task, self._rules))
             work = self._mark(marker, calls, marked)
-            keeper = Context().run(loop.create_task, work, name="flo timed-out code")
-            _keepers.add(keeper)
-            keeper.add_done_callback(_keepers.remove)
+            renewer = Context().run(loop.create_task, work, name="flo timed-out code")
+            _keepers.add(renewer)
+            renewer.add_done_callback(_keepers.remove)
 
     def _count(self, calls: Collection[Pending]) -> None:
         for call in calls:

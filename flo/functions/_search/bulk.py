@@ -37,7 +37,7 @@ _T = TypeVar("_T")
 
 
 class Position(NamedTuple):
-    """Where a pass goes on."""
+    """Where a pass continues."""
 
     source: Source = Source(b"", 0)
     cursor: int = 0

@@ -63,10 +63,10 @@ class _AppendLock:
                 raise
 
 
-_doors: WeakValueDictionary[tuple[Gateway, str], _AppendLock] = WeakValueDictionary()
+_append_locks: WeakValueDictionary[tuple[Gateway, str], _AppendLock] = WeakValueDictionary()
 _sequences: WeakValueDictionary[Gateway, Sequences] = WeakValueDictionary()
-# The appends that hold their locks go on only in the parent.
-after_fork(_doors.clear)
+# The appends that hold their locks continue only in the parent.
+after_fork(_append_locks.clear)
 after_fork(_sequences.clear)
 
 
@@ -111,7 +111,9 @@ class Append:
         sequences = _sequences.setdefault(entity.gateway, Sequences(entity.gateway))
         await sequences.prepare()
         with sequences.wanting(self._event.id):
-            async with _doors.setdefault((entity.gateway, entity.id), _AppendLock()).passed():
+            async with _append_locks.setdefault(
+                (entity.gateway, entity.id), _AppendLock()
+            ).passed():
                 is_new = False
                 try:
                     event, is_new = await self._commit()

@@ -1,6 +1,6 @@
 """Finds the sequences of a client's appends, which their commits do not answer.
 
-The appends that are under way at once share their reads of the log, so each record is read once.
+The appends that are in progress at once share their reads of the log, so each record is read once.
 """
 
 import asyncio

@@ -159,7 +159,8 @@ class Projections:
         return max(0, rebuild.total - await self.log.count(position, rebuild.target))
 
     async def cancel(self, name: str) -> bool:
-        """Goes back to the states before the rebuild, if one is under way. Raises ConflictError."""
+        """Goes back to the states before the rebuild, if one is in progress. Raises
+        ConflictError."""
 
         def decide(stored: StoredProjection) -> Change | None:
             progress, rebuild = stored.progress, stored.progress.rebuild

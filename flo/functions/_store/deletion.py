@@ -53,7 +53,8 @@ class FunctionCleanup:
         self._work: Coroutine[Body, object, None] = withdraw(gateway, function)
 
     def next_request(self, answer: object = None) -> Body | Refusal | None:
-        """Takes the answer to the previous one. A refusal ends the work, and None completes it."""
+        """Takes the response to the previous one. A refusal ends the work, and None completes
+        it."""
         try:
             if not isinstance(answer, Refusal):
                 return self._work.send(answer)

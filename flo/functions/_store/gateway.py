@@ -201,7 +201,7 @@ class Gateway:
         return cast(wire.Functions, await self.write(body, slot))
 
     async def ensure(self, target: Target, start: wire.RunStart) -> None:
-        """Makes sure that a posted start will find its function, since a post has no answer."""
+        """Makes sure that a posted start will find its function, since a post has no response."""
         name, slot = start.function, slot_of_id(start.run)
         place = name, partition_of_slot(slot, self.partition_count)
         if place in self._defined:

@@ -71,7 +71,7 @@ async def set_stream_trigger(
 
 async def may_follow(gateway: Gateway, function: bytes, trigger: StreamTrigger) -> bool:
     """Whoever writes in a namespace can store any trigger. So a stream of another namespace counts
-    only if the registry names it too, for which the writer needs the right to read there."""
+    only if the registry names it too, for which the writer needs the permission to read there."""
     if trigger.namespace == gateway.namespace:
         return True
     entry = await entry_of(

@@ -1,7 +1,7 @@
 """The operations on keys and the audit.
 
 `auth` has the key as the value of its payload, or as its key if there is no value; it has this
-payload in both revisions. The others are our own (v1 frames): their value and their answer are
+payload in both revisions. The others are our own (v1 frames): their value and their response are
 msgpack arrays of all fields.
 """
 

@@ -106,7 +106,7 @@ def encode_refusal(
 
 
 class Call(NamedTuple):
-    """An unanswered request, with what is needed to decode the answer."""
+    """An unanswered request, with what is needed to decode the response."""
 
     revision: int
     codec: Codec[Body, Result]
@@ -115,7 +115,7 @@ class Call(NamedTuple):
 
 
 def decode_answer(call: Call, status: int, data: bytes) -> Result | Refusal:
-    """Decodes an answer. Raises `ProtocolError` if it is malformed."""
+    """Decodes a response. Raises `ProtocolError` if it is malformed."""
     if status == Status.OK:
         return call.codec.decode_result(data, call.body)
     refusal = decode_refusal(call.revision, status, data, extended=call.extended)
@@ -125,7 +125,7 @@ def decode_answer(call: Call, status: int, data: bytes) -> Result | Refusal:
 
 
 def decode_refusal(revision: int, status: int, data: bytes, *, extended: bool) -> Refusal:
-    """Decodes an answer that is not OK. Raises `ProtocolError` if it is cut short."""
+    """Decodes a response that is not OK. Raises `ProtocolError` if it is cut short."""
     known = _STATUS_OF_BYTE.get(status, Status.GENERIC_ERROR)
     if revision == 1 and not extended:
         return _plain_refusal(known, data)

@@ -16,7 +16,7 @@ R = TypeVar("R")
 class Codec(NamedTuple, Generic[B, R]):
     """Encodes and decodes one operation in one revision.
 
-    `decode_request` gets the payload and the value limit in bytes, `decode_result` the answer's
+    `decode_request` gets the payload and the value limit in bytes, `decode_result` the response's
     data and the request. `missing` is the result that this revision expresses with status "not
     found". `encode_extended`, if there is one, encodes the result for an extended request, and
     `encode_detailed` for one that asks for details; `decode_result` accepts these forms too.

@@ -1,4 +1,4 @@
-"""Reads past a request that is too long, so that its connection can go on."""
+"""Reads past a request that is too long, so that its connection can continue."""
 
 from __future__ import annotations
 

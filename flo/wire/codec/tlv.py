@@ -68,7 +68,7 @@ DEADLINE_MS: Final = 0xE4
 TTL_MS: Final = 0xE5
 # Marks the value of an append as a batch of records, as it always is in v2.
 BATCH: Final = 0xE6
-# The client reads the most detailed answer, see `Codec.encode_detailed`.
+# The client reads the most detailed response, see `Codec.encode_detailed`.
 DETAILED: Final = 0xE7
 # These are flags; see `CallContext`.
 PINGS: Final = 0xE8
@@ -213,7 +213,7 @@ def read_own_block(data: bytes, at: int, end: int) -> CallContext | None:
 
 
 def encode_context(context: CallContext) -> bytes:
-    """Encodes a context as options, at least one, so that the answer is extended."""
+    """Encodes a context as options, at least one, so that the response is extended."""
     session, sequence, floor, stale, ms, detailed, pings, returns, expires = context
     flags = b""
     if detailed or pings or returns or expires:

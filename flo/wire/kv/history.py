@@ -5,7 +5,7 @@ request     option limit                              ?limit:u32 ?routing_key:b1
 answer      count:u32                                 count:u8
             (version:u64 at_ms:i64 value:b32)*        the same
 
-In a detailed answer, the version of a counter has its highest bit set.
+In a detailed response, the version of a counter has its highest bit set.
 """
 
 from __future__ import annotations

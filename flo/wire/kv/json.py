@@ -5,7 +5,7 @@
     set       path:b16 document to the end  ?path:b16 document:b32 ?routing_key:b16
     delete    path, to the end              ?path:b16 ?routing_key:b16
 
-The answers are those of the plain get and put. A delete of the whole document has no version: v1
+The responses are those of the plain get and put. A delete of the whole document has no version: v1
 answers with an empty body, v2 with an absent field. The server checks the paths.
 """
 

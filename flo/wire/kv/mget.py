@@ -1,4 +1,4 @@
-"""Encodes reads of several keys in v1. In a detailed answer, the version of a counter has its
+"""Encodes reads of several keys in v1. In a detailed response, the version of a counter has its
 highest bit set."""
 
 from __future__ import annotations

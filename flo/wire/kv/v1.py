@@ -1,6 +1,6 @@
 """Encodes the key-value operations in v1: conditions, waits and transactions are options.
 
-In a detailed answer, the version of a counter has its highest bit set.
+In a detailed response, the version of a counter has its highest bit set.
 """
 
 from __future__ import annotations
@@ -168,7 +168,7 @@ def _encode_marked_value(value: Value) -> bytes:
 
 
 def _decode_value(data: bytes, _get: KvGet) -> Value:
-    # The reader raises the error for an answer that is too short.
+    # The reader raises the error for a response that is too short.
     version: int = _unpack_version(data)[0] if len(data) >= 8 else Reader(data).u64()
     if version < COUNTER_MARK:
         return build(Value, (version, data[8:], False))

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 READ: Final = 1
 WRITE: Final = 2
 ADMIN: Final = 3
-"""The rights. Each includes those before it."""
+"""The permissions. Each includes those before it."""
 RIGHTS: Final = {"read": READ, "write": WRITE, "admin": ADMIN}
 RIGHT_NAMES: Final = {READ: "read", WRITE: "write", ADMIN: "admin"}
 
@@ -41,7 +41,7 @@ class KeyCreate(NamedTuple):
     ttl_ms: int = 0
     """0 for ever."""
     keeps_open: bool = False
-    """An open cluster goes on serving clients without a key."""
+    """An open cluster continues serving clients without a key."""
 
 
 class KeyRemove(NamedTuple):

@@ -1,4 +1,4 @@
-"""Requests and answers about actions, which are functions as the official SDKs know them.
+"""Requests and responses about actions, which are functions as the official SDKs know them.
 
 Here a `run` is an id as text. `action_runs` translates to the messages about runs.
 """

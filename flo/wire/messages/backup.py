@@ -47,14 +47,16 @@ class Sources(NamedTuple):
 
 
 class RestorePointCreate(NamedTuple):
-    """Makes one try. Refused with SHARD_BUSY or LEADER_UNKNOWN if the cut is not valid."""
+    """Makes one attempt. Refused with SHARD_BUSY or LEADER_UNKNOWN if the restore point is not
+    valid."""
 
     with_digests: bool = False
-    """Each leader computes the digest of its state at the cut, for `RestorePointDigest`."""
+    """Each leader computes the digest of its state at the restore point, for
+    `RestorePointDigest`."""
 
 
 class RestorePointEntry(NamedTuple):
-    """The last entry of a partition that belongs to a cut. It is committed."""
+    """The last entry of a partition that belongs to a restore point. It is committed."""
 
     partition: int
     node: int
@@ -82,7 +84,7 @@ class StateDigest(NamedTuple):
 
 
 class SnapshotTake(NamedTuple):
-    """Starts a new snapshot unless the newest has the entry `least`. The answer does not wait."""
+    """Starts a new snapshot unless the newest has the entry `least`. The response does not wait."""
 
     node: int
     partition: int
@@ -128,7 +130,7 @@ class LogPiece(NamedTuple):
 
 
 class BackupNote(NamedTuple):
-    """Tells the cluster that a backup has the cut of `at_ms`. Answered by `Done`."""
+    """Tells the cluster that a backup has the restore point of `at_ms`. Answered by `Done`."""
 
     at_ms: int
     every_ms: int

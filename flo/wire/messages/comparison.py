@@ -22,13 +22,13 @@ DETAIL_BYTES_MAX: Final = 1000
 
 
 class ReplicasCompare(NamedTuple):
-    """Begins a comparison of a partition's replicas, or asks how far it is. The answer comes at its
-    end, or after half a second. A comparison ends when nobody asks for it any more."""
+    """Begins a comparison of a partition's replicas, or asks how far it is. The response comes at
+    its end, or after half a second. A comparison ends when nobody asks for it any more."""
 
     partition: int
     node: int = 0
     comparison: int = 0
-    """Both from the previous answer; 0 to begin."""
+    """Both from the previous response; 0 to begin."""
 
 
 class ReplicaResult(NamedTuple):

@@ -1,4 +1,4 @@
-"""Requests and answers, independent of the revision.
+"""Requests and responses, independent of the revision.
 
 They are named tuples: cheap to create, immutable, comparable. Byte strings are `bytes`. Decoded
 requests have passed the protocol's limits; those created in code have not.

@@ -1,4 +1,4 @@
-"""What an answer delivers from a queue, to a group or to a worker, and the report about it.
+"""What a response delivers from a queue, to a group or to a worker, and the report about it.
 
 Clients and nodes share this: both give back what was taken for somebody who is gone.
 """
@@ -105,7 +105,7 @@ def _release(request: RunTake | ActionAwait | EngineTake, answer: object) -> Run
 
 
 def delivers(answer: object) -> bool:
-    """Whether the answer to a take has anything, with or without a lease."""
+    """Whether the response to a take has anything, with or without a lease."""
     if isinstance(answer, QueueMessages):
         return bool(answer.messages)
     if isinstance(answer, (Records, Claimed)):
@@ -116,7 +116,7 @@ def delivers(answer: object) -> bool:
 
 
 def without_deliveries(answer: object) -> Result:
-    """The same kind of answer, as if there had been nothing to deliver."""
+    """The same kind of response, as if there had been nothing to deliver."""
     if isinstance(answer, QueueMessages):
         return QueueMessages(())
     if isinstance(answer, Claimed):

@@ -1,4 +1,4 @@
-"""Requests and answers of level 9: rules of functions, runs of the engine, events, system keys.
+"""Requests and responses of level 9: rules of functions, runs of the engine, events, system keys.
 
 The terms are those of `run_messages`; `engine_terms` has the names and stored forms.
 """

@@ -1,4 +1,4 @@
-"""Requests and answers of consumer groups, independent of the revision.
+"""Requests and responses of consumer groups, independent of the revision.
 
 The rules of `flo.wire.messages.core` hold: named tuples, real `bytes`, and a request decoded from
 the wire has passed the protocol's limits.

@@ -1,4 +1,4 @@
-"""Requests and answers for history, JSON documents and transactions.
+"""Requests and responses for history, JSON documents and transactions.
 
 `messages` has the others, and the unions of all of them.
 """

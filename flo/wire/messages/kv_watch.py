@@ -1,6 +1,6 @@
-"""Requests and answers about the time to live of a key, and about all keys with a prefix.
+"""Requests and responses about the time to live of a key, and about all keys with a prefix.
 
-They are in `messages` too, with the unions of all requests and answers.
+They are in `messages` too, with the unions of all requests and responses.
 """
 
 from __future__ import annotations
@@ -76,10 +76,10 @@ class KvChange(NamedTuple):
 
 
 class KvChanges(NamedTuple):
-    """Changes, and the place to go on from.
+    """Changes, and the place to continue from.
 
     `lost`: keys may be gone of which the client was not told, and all present ones follow. `more`:
-    the next answer has further changes.
+    the next response has further changes.
     """
 
     lost: bool

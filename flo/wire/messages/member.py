@@ -97,7 +97,7 @@ class MembersState(NamedTuple):
 
 
 class NodeCompact(NamedTuple):
-    """Asks a node for the size of its files, through any node. The answer does not wait."""
+    """Asks a node for the size of its files, through any node. The response does not wait."""
 
     node: int
     begins: bool = False

@@ -1,4 +1,4 @@
-"""Requests and answers of queues.
+"""Requests and responses of queues.
 
 A request is routed by the queue's name, like a key. Times are in milliseconds. None selects the
 queue's setting, unless the field says otherwise.
@@ -21,7 +21,7 @@ class QueueEnqueue(NamedTuple):
     delivered first.
 
     It is delivered after `delay_ms`. If a recent message has the same `dedup_key` (1 to 255 bytes),
-    nothing is added, and the answer is that message's sequence number.
+    nothing is added, and the response is that message's sequence number.
     """
 
     namespace: bytes
@@ -153,7 +153,7 @@ class QueueDlqRequeue(NamedTuple):
 
 class QueueDlqRequeueAfter(NamedTuple):
     """Returns dead letters to their queue after a delay, with a delivery count of 0: all, or those
-    with these sequence numbers. The answer tells how many."""
+    with these sequence numbers. The response tells how many."""
 
     namespace: bytes
     queue: bytes

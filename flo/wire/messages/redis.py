@@ -1,6 +1,6 @@
 """Redis commands for one partition, and their replies.
 
-The RESP door makes these requests of what Redis clients send, and `flo.jobs` sends them itself.
+The RESP handler makes these requests of what Redis clients send, and `flo.jobs` sends them itself.
 """
 
 from __future__ import annotations

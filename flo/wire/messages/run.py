@@ -1,4 +1,4 @@
-"""Requests and answers about functions and their runs; `run_terms` has the numbers and limits.
+"""Requests and responses about functions and their runs; `run_terms` has the numbers and limits.
 
 A `run` is the 16 bytes of an id, which lead to its partition. A request about functions names a
 `slot` or a partition's number; a function's *home* is the slot of a key with its name. Errors are
@@ -14,7 +14,7 @@ from flo.wire.messages.run_rules import Settings as Settings
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
 Post: TypeAlias = tuple[object, ...]
-"""A request that is carried out exactly once, without an answer: `KvPut`, `KvDelete` and `KvIncr`
+"""A request that is carried out exactly once, without a response: `KvPut`, `KvDelete` and `KvIncr`
 without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend`, `RunOrder`,
 `RunDeliverEvent` or `FunctionRule`."""
 
@@ -139,7 +139,7 @@ class Step(NamedTuple):
 
 
 class Task(NamedTuple):
-    """A run in the hands of a worker."""
+    """A run that is leased to a worker."""
 
     run: bytes
     task: int
@@ -230,7 +230,7 @@ class RunReportResult(NamedTuple):
     """The run's state after a report. Unless it is `HELD` the task is over, as after a pause.
 
     A checkpoint of a run that was stopped during the task (`run_sagas`) gets the state in which the
-    run will end. That task goes on, and should begin nothing new.
+    run will end. That task continues, and should begin nothing new.
     """
 
     state: int

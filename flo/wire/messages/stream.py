@@ -1,4 +1,4 @@
-"""Requests and answers of streams, independent of the revision; ids and records.
+"""Requests and responses of streams, independent of the revision; ids and records.
 
 The rules of `flo.wire.messages.core` hold: named tuples, real `bytes`, and a request decoded from
 the wire has passed the protocol's limits.

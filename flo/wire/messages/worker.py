@@ -1,4 +1,4 @@
-"""Requests and answers about the registration of workers."""
+"""Requests and responses about the registration of workers."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class WorkerDeregister(NamedTuple):
 
 
 class WorkerState(NamedTuple):
-    """The answer to a heartbeat: `ACTIVE`, or `DRAINING` if the worker should end."""
+    """The response to a heartbeat: `ACTIVE`, or `DRAINING` if the worker should end."""
 
     state: int = 0
 

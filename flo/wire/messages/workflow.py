@@ -1,4 +1,4 @@
-"""Requests and answers about workflows, as the official SDKs know them.
+"""Requests and responses about workflows, as the official SDKs know them.
 
 Here a `run` is text: an id, or the name that its caller gave it. An empty `version` is the newest.
 """

@@ -1,7 +1,8 @@
 """The queue operations that no official SDK sends, in our own layouts (v1 frames). Key: the queue.
 
     batch enqueue    value   count:u16 (payload:b32 priority:u8 delay_ms:u64 dedup_key:b8)*
-                     answer  count:u16 (sequence:u64)*, then, in a detailed answer if any is that of
+                     answer  count:u16 (sequence:u64)*, then, in a detailed response if any is that
+                     of
                              an earlier message, (repeated:u8)*
     list             key     prefix
                      value   limit:u32 (0: the default), then the cursor

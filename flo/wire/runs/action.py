@@ -143,7 +143,7 @@ def _decode_status(payload: Payload, _value_bytes_max: int) -> ActionStatus:
     Reader(payload.value).finish()
     run = payload.key
     if run == _encode_invoked(Invoked(run[2:-1])):
-        run = run[2:-1]  # flo-python 0.1.1 takes the whole answer of an invocation for the id.
+        run = run[2:-1]  # flo-python 0.1.1 takes the whole response of an invocation for the id.
     return ActionStatus(payload.namespace, check_name("run id", run))
 
 

@@ -115,6 +115,6 @@ ROWS: tuple[Op, ...] = (
     row(0x325, "worker.drain", _WORKER, messages(WorkerDrain, Done, worker.DRAIN, worker.DRAIN)),
 )
 
-# These encode the answers as flo-js reads them.
+# These encode the responses as flo-js reads them.
 PLAIN_INVOKE: Op = _INVOKE._replace(v1=cast("AnyCodec", action.INVOKE_PLAIN))
 PLAIN_AWAIT: Op = _AWAIT._replace(v1=cast("AnyCodec", tasks.AWAIT_PLAIN))

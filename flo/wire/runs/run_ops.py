@@ -1,10 +1,10 @@
 """The operations on runs, which only our own client uses (v1 frames).
 
-The value of a request is a msgpack array of its fields after the namespace, and an answer one of
+The value of a request is a msgpack array of its fields after the namespace, and a response one of
 all its fields. A post is `[code, payload]`, with the payload that it would have as a request.
 
 The later fields of a start and of a listing are an array of their own in the payload's key, which
-earlier nodes ignore. Later fields of requests and answers are sent only if they are set.
+earlier nodes ignore. Later fields of requests and responses are sent only if they are set.
 """
 
 from __future__ import annotations

@@ -182,7 +182,7 @@ def _decode_done(_data: bytes, _request: object) -> Done:
 def done_codec(
     decode: Callable[[Payload, int], B], encode: Callable[[B], Payload]
 ) -> Codec[B, Done]:
-    """The codec of an operation with an empty answer."""
+    """The codec of an operation with an empty response."""
     return Codec(decode, encode, _encode_done, _decode_done)
 
 

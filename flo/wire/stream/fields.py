@@ -64,7 +64,8 @@ def pack(layout: Struct, *values: int) -> bytes:
 
 
 def check_text(field: str, text: bytes) -> bytes:
-    """Refuses text that is not UTF-8: official SDKs would lose a whole answer that includes it."""
+    """Refuses text that is not UTF-8: official SDKs would lose a whole response that includes
+    it."""
     try:
         text.decode()
     except UnicodeDecodeError as error:
@@ -232,7 +233,8 @@ def write_records(records: tuple[StreamRecord, ...], tier_max: int) -> bytes:
 
 
 def read_deliveries(reader: Reader, records: tuple[StreamRecord, ...]) -> tuple[StreamRecord, ...]:
-    """Adds what `write_deliveries` has written; an answer to an earlier client ends before that."""
+    """Adds what `write_deliveries` has written; a response to an earlier client ends before
+    that."""
     if not reader.left:
         return records
     return tuple(

@@ -12,7 +12,7 @@
                answer   mode:u8 ack_timeout_ms:u32 max_deliver:u8 max_standbys:u16 slots:u16
                         cursor_ts:u64 cursor_seq:u64 pending:u64 lag:u64
                         consumers:u32 (name:b16 pending:u64 active:u8)*
-                        in a detailed answer also
+                        in a detailed response also
                         more:u8 dead:u64 first_ms:u32 max_ms:u32
 
 The code of configure is ours. The other codes, the value of create and the options from 0x30 on

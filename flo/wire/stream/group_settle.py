@@ -100,7 +100,7 @@ def _encode_dlq_list(request: GroupDlqList) -> Payload:
 
 
 def _decode_letters(data: bytes, request: GroupDlqList) -> Claimed:
-    # Only the answer is that of a claim.
+    # Only the response is that of a claim.
     claim = GroupClaim(request.namespace, request.stream, request.group, b"", 0)
     return CLAIM_V1.decode_result(data, claim)
 

@@ -1,4 +1,4 @@
-"""Functions, schedules and secrets go on when their partitions move to another node."""
+"""Functions, schedules and secrets continue when their partitions move to another node."""
 
 import asyncio
 

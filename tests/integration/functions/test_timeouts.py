@@ -1,4 +1,4 @@
-"""Code that goes on after its timeout."""
+"""Code that continues after its timeout."""
 
 import asyncio
 import sys
@@ -71,9 +71,9 @@ async def serving(client, app):
     """Yields the worker's host; then stops it, which timed-out code must not delay."""
     worker = client.new_worker(app)
     working = asyncio.create_task(worker.start())
-    await until(lambda: worker._crew)
+    await until(lambda: worker._worker_loop)
     try:
-        yield worker._crew._host
+        yield worker._worker_loop._host
     finally:
         worker.stop()
         await asyncio.wait_for(working, PATIENCE_S)

@@ -41,7 +41,7 @@ def counts(driver):
 
 class Interfering:
     """Calls `before` between the reads and the writes of the next transaction that writes, and
-    `after` before its answer."""
+    `after` before its response."""
 
     def __init__(self, driver, *, before=bool, after=bool):
         self.driver, self.inner, self.before, self.after = driver, driver.transport, before, after

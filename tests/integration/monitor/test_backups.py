@@ -89,7 +89,7 @@ async def test_backup_late(earlier: Watched, tmp_path: Path) -> None:
         _, create, forget = _commands(found["advice"], DIR=backups)
         at_ms = (await _json(three, *create))["at_ms"]
 
-    # That backup did not name the interval, which goes on.
+    # That backup did not name the interval, which continues.
     _pass(three, 26)
     async with three.finding("backup_late", "is 26 hours old"):
         await _json(three, *forget)

@@ -96,7 +96,7 @@ async def test_watches_and_counters_continue_after_a_compaction(one):
 
 @interpreted_only("it lowers a limit")
 async def test_no_room_to_compact(one, monkeypatch):
-    """Once there is room, the node compacts unasked."""
+    """Once there is capacity, the node compacts unasked."""
     monkeypatch.setattr("cluster.upkeep.reclaiming.NODE_BYTES_MIN", 2 * MIB)
     await one.start(1)
     await one.ready()

@@ -83,7 +83,7 @@ async def test_node_unreachable(three: Watched) -> None:
 
 
 async def test_distant_node(three: Watched, fault: pytest.MonkeyPatch) -> None:
-    """Each round trip counts as long; tests/unit/node/test_distance.py has the threshold."""
+    """Each round trip counts as long; tests/unit/node/test_round_trips.py has the threshold."""
     fault.setattr("cluster.monitor.round_trips.DISTANT_MS", -1)
     fault.setattr("cluster.monitor.round_trips.LASTING_S", 0.0)
     async with three.finding("distant_node", "node 1 has high latency to nodes 2 and 3"):

@@ -113,7 +113,7 @@ class Watched(InProcessNodes):
         await eventually(f"flo {' '.join(arguments)} succeeds", succeeds)
 
     async def findings(self, code: str) -> list[dict] | None:
-        """What `flo doctor` says with this code; None if it got no answer."""
+        """What `flo doctor` says with this code; None if it got no response."""
         ran = await self.flo("doctor", "--json")
         if ran.exit_code == 3:
             return None

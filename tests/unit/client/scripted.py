@@ -1,4 +1,4 @@
-"""A fake cluster of one node whose answers a test writes down, by the type of the request."""
+"""A fake cluster of one node whose responses a test writes down, by the type of the request."""
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager

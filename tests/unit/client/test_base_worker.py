@@ -6,14 +6,14 @@ from flo._worker.base import BaseWorker
 async def test_a_stop_while_the_crew_is_made_is_not_lost():
     ran = []
 
-    class Crew:
+    class FakeWorkerLoop:
         async def run(self):
             ran.append(self)
 
     class Worker(BaseWorker):
-        def _new_crew(self):
+        def _new_worker_loop(self):
             self.stop()
-            return Crew()
+            return FakeWorkerLoop()
 
     await Worker().start()
     assert not ran

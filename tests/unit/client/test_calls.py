@@ -498,7 +498,7 @@ async def test_every_error_of_a_call_is_a_flo_error() -> None:
 
 
 def test_a_refusal_for_want_of_a_leader_is_what_the_caller_hears() -> None:
-    """The node waits for a leader nearly as long as the caller does; a try after it only hides
+    """The node waits for a leader nearly as long as the caller does; an attempt after it only hides
     which nodes are missing."""
     passed_s = 0.0
 

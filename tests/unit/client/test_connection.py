@@ -222,7 +222,7 @@ async def test_congested_by_a_peer_that_does_not_read() -> None:
 async def test_congested_by_what_is_not_answered() -> None:
     setup = Setup()
     for _ in range(UNANSWERED_MAX):
-        # Nobody waits for the answer any more, and still the request counts.
+        # Nobody waits for the response any more, and still the request counts.
         setup.connection.send(Ping(), CONTEXT).cancel()
     assert setup.connection.congested
     waiting = asyncio.create_task(setup.connection.writable())

@@ -1,4 +1,4 @@
-"""A `consume` loop holds only what it can do, and goes on for ever."""
+"""A `consume` loop holds only what it can do, and continues for ever."""
 
 import asyncio
 import logging

@@ -167,7 +167,7 @@ class TestFacts:
             (Reason.SHARD_BUSY, Ran.NO, True, "unknown"),
             (Reason.ANSWER_LOST, Ran.UNKNOWN, False, "unknown"),
             (Reason.COMMITTED_NOT_APPLIED, Ran.YES, False, "unknown"),
-            # The answer of the state: all copies of a write have the same.
+            # The response of the state: all copies of a write have the same.
             (Reason.CAS_MISMATCH, Ran.NO, True, "not_applied"),
         ],
     )

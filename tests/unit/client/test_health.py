@@ -1,4 +1,4 @@
-"""Health, pings, interruption, and waiting for a cluster that is away."""
+"""Health, pings, interruption, and waiting for a cluster that is unreachable."""
 
 import asyncio
 import threading
@@ -59,7 +59,7 @@ class TestHealth:
             await node.until(lambda node: len(node.of_type(wire.KvGet)) == 3)
             health = client.health()
             assert (health.calls_in_flight, health.calls_waiting) == (2, 0)
-            # An answer that nobody awaits is still owed.
+            # A response that nobody awaits is still owed.
             assert health.nodes[0].unanswered == 3
             node.release()
             await asyncio.gather(*calls[1:])

@@ -50,7 +50,7 @@ async def client(cluster: FakeCluster) -> AsyncIterator[FloClient]:
 
 
 def answering(cluster: FakeCluster, answer: Answer) -> FakeNode:
-    """The node, which gives this answer to whatever is about a key."""
+    """The node, which gives this response to whatever is about a key."""
     node = cluster.nodes[0]
 
     def script(request: Request) -> Answer | None:

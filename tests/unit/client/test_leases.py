@@ -46,9 +46,9 @@ class FakeDesk(Acknowledger):
 
 class Setup:
     def __init__(self) -> None:
-        self.desk = FakeDesk()
+        self.acknowledger = FakeDesk()
         self.lost: list[Key] = []
-        self.leases = Leases(self.desk, LEASE_MS, self.lost.append)
+        self.leases = Leases(self.acknowledger, LEASE_MS, self.lost.append)
 
 
 @pytest.fixture
@@ -57,74 +57,74 @@ async def setup() -> Setup:
 
 
 async def test_what_is_reported_meanwhile_shares_a_request(setup: Setup) -> None:
-    setup.desk.gate.clear()
+    setup.acknowledger.gate.clear()
     first = setup.leases.post([Report(1, DONE)])
-    await setup.desk.until(1)
+    await setup.acknowledger.until(1)
     others = [setup.leases.post([Report(seq, DONE)]) for seq in (2, 3, 4)]
-    setup.desk.lost.add(3)
-    setup.desk.gate.set()
+    setup.acknowledger.lost.add(3)
+    setup.acknowledger.gate.set()
     assert await first == ()
     assert await asyncio.gather(*others) == [(), (3,), ()]
-    assert [len(request) for request in setup.desk.requests] == [1, 3]
+    assert [len(request) for request in setup.acknowledger.requests] == [1, 3]
     assert not setup.lost, "who has reported it is told by the answer"
 
 
 async def test_a_lease_is_renewed_until_it_is_released(setup: Setup) -> None:
     setup.leases.hold(7)
-    await setup.desk.until(3)
-    assert setup.desk.requests[0] == [Report(7, HELD, LEASE_MS)]
+    await setup.acknowledger.until(3)
+    assert setup.acknowledger.requests[0] == [Report(7, HELD, LEASE_MS)]
     setup.leases.release([7])
-    count = len(setup.desk.requests)
+    count = len(setup.acknowledger.requests)
     await asyncio.sleep(LEASE_MS / 1000)
-    assert len(setup.desk.requests) == count
+    assert len(setup.acknowledger.requests) == count
 
 
 async def test_a_lease_of_unknown_length_is_renewed_at_once(setup: Setup) -> None:
-    setup.desk.gate.clear()
+    setup.acknowledger.gate.clear()
     setup.leases.hold(7, at_once=True)
     setup.leases.hold(8)
-    await setup.desk.until(1)
-    assert setup.desk.requests == [[Report(7, HELD, LEASE_MS)]]
+    await setup.acknowledger.until(1)
+    assert setup.acknowledger.requests == [[Report(7, HELD, LEASE_MS)]]
 
 
 async def test_the_latest_delivery_is_the_one_that_is_renewed(setup: Setup) -> None:
     setup.leases.hold(MessageSeq(7, 1))
     setup.leases.hold(MessageSeq(7, 2))
-    await setup.desk.until(1)
-    ((report,),) = setup.desk.requests
+    await setup.acknowledger.until(1)
+    ((report,),) = setup.acknowledger.requests
     assert isinstance(report.key, MessageSeq)
     assert report.key.token == 2
 
 
 async def test_a_lost_lease_is_told_and_not_renewed(setup: Setup) -> None:
-    setup.desk.lost.add(7)
+    setup.acknowledger.lost.add(7)
     setup.leases.hold(7)
     setup.leases.hold(8)
-    await setup.desk.until(2)
+    await setup.acknowledger.until(2)
     assert setup.lost == [7]
-    assert setup.desk.requests[1] == [Report(8, HELD, LEASE_MS)]
+    assert setup.acknowledger.requests[1] == [Report(8, HELD, LEASE_MS)]
 
 
 async def test_a_refused_renewal_does_not_end_a_newer_delivery(setup: Setup) -> None:
-    setup.desk.gate.clear()
-    setup.desk.lost.add(7)
+    setup.acknowledger.gate.clear()
+    setup.acknowledger.lost.add(7)
     setup.leases.hold(MessageSeq(7, 1))
-    await setup.desk.until(1)
+    await setup.acknowledger.until(1)
     setup.leases.hold(MessageSeq(7, 2))
-    setup.desk.gate.set()
+    setup.acknowledger.gate.set()
     await until(lambda: setup.lost)
     assert [each.token for each in setup.lost] == [2], "only its own renewal ends it"
 
 
 async def test_reports_outlast_an_outage(setup: Setup) -> None:
-    setup.desk.errors = [UnavailableError("an election"), UnavailableError("an election")]
+    setup.acknowledger.errors = [UnavailableError("an election"), UnavailableError("an election")]
     assert await setup.leases.post([Report(1, DONE)]) == ()
-    assert setup.desk.requests == [[Report(1, DONE)]] * 3
+    assert setup.acknowledger.requests == [[Report(1, DONE)]] * 3
 
 
 async def test_a_permanent_refusal_is_given_to_who_reported(setup: Setup) -> None:
     refusal = UnauthorizedError("not yours")
-    setup.desk.errors = [refusal]
+    setup.acknowledger.errors = [refusal]
     assert await setup.leases.post([Report(1, DONE)]) is refusal
     assert await setup.leases.post([Report(2, DONE)]) == ()
 
@@ -134,10 +134,10 @@ async def test_closing_sends_what_is_left(setup: Setup) -> None:
     filed = setup.leases.post([Report(1, DONE)])
     await setup.leases.close(5)
     assert filed.result() == ()
-    assert setup.desk.requests == [[Report(1, DONE)]]
+    assert setup.acknowledger.requests == [[Report(1, DONE)]]
 
 
 async def test_closing_does_not_wait_for_ever(setup: Setup) -> None:
-    setup.desk.gate.clear()
+    setup.acknowledger.gate.clear()
     setup.leases.post([Report(1, DONE)])
     await setup.leases.close(0.01)

@@ -44,7 +44,7 @@ class TestCalls:
             assert (put.attempts, put.endpoint, put.error) == (1, cluster.endpoints, None)
             assert put.partition in range(4)
             assert put.duration_ms > 0
-            # Nothing there is an answer, not a failure.
+            # Nothing there is a response, not a failure.
             assert (get.operation, get.outcome, get.error) == ("kv.get", "ok", None)
             assert (mget.operation, mget.partition) == ("kv.mget", None)
             assert (expire.outcome, type(expire.error)) == ("not_applied", NotFoundError)

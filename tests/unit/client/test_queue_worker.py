@@ -16,7 +16,7 @@ from flo import (
     StreamContext,
     ValidationError,
 )
-from flo._worker import loop as crew_module
+from flo._worker import loop as loop_module
 from flo.wire.messages import queue as wire
 from flo.wire.messages.outcomes import Outcome
 from tests.unit.client.fake_node import FakeCluster
@@ -101,7 +101,7 @@ async def test_what_cannot_begin_goes_back_to_others(
     there: Scripted, queue: FakeQueue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The handler became slow after it had been fast."""
-    monkeypatch.setattr(crew_module, "PATIENCE_S", 0.02)
+    monkeypatch.setattr(loop_module, "PATIENCE_S", 0.02)
     gate = asyncio.Event()
 
     async def handle(ctx: QueueContext) -> None:

@@ -25,7 +25,7 @@ class Agency:
         return object()
 
     async def cancel_later(self, part):
-        """Its first try fails, so the rollback goes on in another task."""
+        """Its first attempt fails, so the rollback continues in another task."""
         self.log.append(f"?{part}")
         if self.log.count(f"?{part}") == 1:
             raise OSError("busy")

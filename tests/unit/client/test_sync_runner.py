@@ -158,7 +158,7 @@ def interrupted_by(signal_sender: Callable[[], None], runner: Runner) -> bool:
 
 def test_ctrl_c_is_noticed_though_it_does_not_interrupt_the_wait() -> None:
     # The system may give the signal to any thread, or just before the wait begins: then the wait
-    # goes on as if nothing had happened. Without a look now and then this hung for ever.
+    # continues as if nothing had happened. Without a look now and then this hung for ever.
     runner = opened()
     assert interrupted_by(lambda: signal.pthread_kill(threading.get_ident(), signal.SIGINT), runner)
     runner.close(nothing())
@@ -209,7 +209,7 @@ def test_calls_that_notice_the_close_say_themselves_what_became_of_them() -> Non
     async def notice() -> None:
         waiting.set()
         await closed.wait()
-        await asyncio.sleep(0.05)  # a call may be in a pause between two tries
+        await asyncio.sleep(0.05)  # a call may be in a pause between two attempts
         raise NotConnectedError("closed, and certainly not applied")
 
     async def close() -> None:

@@ -149,7 +149,7 @@ async def test_nor_is_one_that_was_answered(there: Scripted) -> None:
 
 
 async def test_what_comes_in_the_moment_of_the_end_goes_back(there: Scripted) -> None:
-    """The answer is there, but the cancelled caller does not get it any more."""
+    """The response is there, but the cancelled caller does not get it any more."""
     message = QueueMessage(7, b"x", 0, 1, 0, 3)
     there.answers |= {QueueDequeue: Hold(), QueueSettle: Settled()}
     waiting = asyncio.create_task(there.client.queue.dequeue("mail"))
@@ -160,7 +160,7 @@ async def test_what_comes_in_the_moment_of_the_end_goes_back(there: Scripted) ->
     waiting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await waiting
-    # The node holds what comes after an answer that it holds.
+    # The node holds what comes after a response that it holds.
     await there.node.until(lambda node: bool(node.of_type(QueueSettle)))
     (settle,) = there.bodies(QueueSettle)
     item = SettledMessage(7, 3, Outcome.UNSEEN)

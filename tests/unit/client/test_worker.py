@@ -196,7 +196,7 @@ async def test_it_takes_over_from_the_dead(setup: Setup) -> None:
 
 
 async def test_it_goes_on_after_an_outage(setup: Setup, caplog: pytest.LogCaptureFixture) -> None:
-    """What a lost answer held was given to it all the same."""
+    """What a lost response held was given to it all the same."""
     setup.group.failures = [Lose(executed=False)]
     setup.group.lost_with_a_failure = 7
     setup.client = FloClient(setup.node.address, retry=RetryPolicy(max_attempts=1))

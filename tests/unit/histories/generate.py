@@ -55,7 +55,7 @@ class Clients:
     """Makes a history step by step: what is drawn next is a start, an effect, or an end."""
 
     def __init__(self, rng: Random, kinds: Sequence[Kind], clients: int, *, lost: float) -> None:
-        """`lost`: how many of the calls get no answer."""
+        """`lost`: how many of the calls get no response."""
         self._rng = rng
         self._kinds = kinds
         self._lost = lost
@@ -137,7 +137,7 @@ def right_history(
 
 
 def mutations(history: Sequence[Operation], rng: Random) -> Iterator[list[Operation]]:
-    """Histories with one answer changed: not always wrong, but mostly."""
+    """Histories with one response changed: not always wrong, but mostly."""
     answers = [each.answer for each in history if each.answer is not None]
     values = [answer.value for answer in answers]
     for index, each in enumerate(history):

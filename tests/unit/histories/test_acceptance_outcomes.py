@@ -30,7 +30,7 @@ def call(
     number: int = 0,
     answer: Answer | None = None,
 ) -> Operation:
-    """One call, over before the next one begins; without an answer if its outcome is unknown."""
+    """One call, over before the next one begins; without a response if its outcome is unknown."""
     end = NEVER if outcome is UNKNOWN else start + 1
     return Operation(start, kind, "key", start, end, outcome, value, number, answer)
 

@@ -27,7 +27,7 @@ class Stepped:
     """Nothing happens but in `step`."""
 
     def start(self, body, node=1):
-        """The list that gets the answer."""
+        """The list that gets the response."""
         answers = []
         self.router_of(node).run(ClientRequest(body, None, ProtocolLimits()), answers.append)
         return answers
@@ -140,7 +140,7 @@ class Alone(Stepped):
     def connected(self, _node):
         return False
 
-    has_room = connected
+    has_capacity = connected
 
     def flush(self):
         """It sends nothing."""

@@ -52,13 +52,13 @@ def echo(ask: ClientRequest) -> Answer:
 
 
 def get(request_id: int, *, revision: int = 1, own: bool = False) -> bytes:
-    """A request frame whose answer names the request."""
+    """A request frame whose response names the request."""
     body = KvGet(b"default", b"%d" % request_id)
     return encode_request(revision, request_id, GET, body, OWN_CLIENT if own else None)
 
 
 class Frame(NamedTuple):
-    """One answer."""
+    """One response."""
 
     request_id: int
     revision: int
@@ -83,7 +83,7 @@ class Client:
         self.writer.transport.abort()
 
     async def read(self) -> Frame | None:
-        """The next answer; None at the end."""
+        """The next response; None at the end."""
         try:
             header = await self.reader.readexactly(HEADER_BYTES)
         except ConnectionResetError:
@@ -102,7 +102,7 @@ class Client:
         return [frame.request_id for frame in frames if frame is not None]
 
     async def read_all_ids(self) -> list[int]:
-        """The ids of all answers until the connection ends."""
+        """The ids of all responses until the connection ends."""
         ids: list[int] = []
         while (frame := await self.read()) is not None:
             ids.append(frame.request_id)

@@ -59,7 +59,7 @@ class FakeNetwork:
     def connected(self, node_id: NodeId) -> bool:
         return node_id in self.peers
 
-    def has_room(self, node_id: NodeId) -> bool:
+    def has_capacity(self, node_id: NodeId) -> bool:
         return self.connected(node_id) and node_id not in self.slow
 
     def send(self, node_id: NodeId, message: list[object]) -> bool:
@@ -198,7 +198,7 @@ class FakePartition:
         return True
 
     def take(self) -> list[Asked]:
-        """All that waits for an answer; it is forgotten here."""
+        """All that waits for a response; it is forgotten here."""
         asked = self.writes + self.reads + self.stale_reads
         self.writes, self.reads, self.stale_reads = [], [], []
         return asked
@@ -310,7 +310,7 @@ class Said:
 def founding_of(
     replicas: tuple[tuple[NodeId, ...], ...], node_ids: Iterable[NodeId]
 ) -> BootstrapConfig:
-    """A founding configuration with these replicas, as no cluster would place them."""
+    """A bootstrap configuration with these replicas, as no cluster would place them."""
     return BootstrapConfig(
         cluster_id="0" * 32,
         cluster_name="small",

@@ -48,7 +48,7 @@ def leader(cluster: SmallCluster) -> Partition:
 
 
 def taken(answer: Answer) -> list[bytes]:
-    """The payloads of an answer."""
+    """The payloads of a response."""
     assert isinstance(answer, QueueMessages), answer
     return [message.payload for message in answer.messages]
 

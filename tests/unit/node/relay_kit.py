@@ -79,7 +79,7 @@ class Net:
                 self.nodes[b].receive(a, way.popleft()[1])
 
     def start(self, node, body, context=None):
-        """The list that gets the answer, and the call if it may block."""
+        """The list that gets the response, and the call if it may block."""
         answers = []
         return answers, self.nodes[node].router.run(
             ClientRequest(body, context, V2), answers.append

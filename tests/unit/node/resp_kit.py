@@ -21,10 +21,10 @@ class Connection:
         self.caller = AccessGate().enter("resp", Origin("127.0.0.1"))
         server = Server(NodeConfig("unused", partition_count=4), cluster.clock, Random(0))
         server.cursors = cluster.nodes[node].parts.cursors
-        self.door = RespHandler(server, self.router, self)
+        self.handler = RespHandler(server, self.router, self)
         self.replies, self.call, self.is_gone = [], None, False
 
-    def has_room(self, nbytes):
+    def has_capacity(self, nbytes):
         return True
 
     def send(self, command):
@@ -42,7 +42,7 @@ class Connection:
         self.call.stop_waiting()
 
     def _run(self, data):
-        for item in self.door.receive(data):
+        for item in self.handler.receive(data):
             if isinstance(item, DirectReply):
                 self._note(item.answer)
             else:

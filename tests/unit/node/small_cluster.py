@@ -144,7 +144,7 @@ class SmallNode:
         parts = NodeAssembly(config, topology, data, devices, handler, on_failure=_fail)
         self.partitions, self.turns, self.storing = parts.partitions, parts.turns, parts.storing
         self.forwarding, self.dispatcher = parts.forwarding, parts.dispatcher
-        self.parts, self.postman, self.calls = parts, parts.postman, handler.calls
+        self.parts, self.outbox_relay, self.calls = parts, parts.outbox_relay, handler.calls
         for other in set(cluster.node_ids) - {node_id}:
             self.calls.connected(other, MACHINES)
         self.router, self.request_turn = parts.router, parts.request_turn
@@ -156,7 +156,7 @@ class SmallNode:
     def connected(self, node_id: NodeId) -> bool:
         return node_id in self.cluster.nodes and node_id != self.node_id
 
-    def has_room(self, node_id: NodeId) -> bool:
+    def has_capacity(self, node_id: NodeId) -> bool:
         return self.connected(node_id)
 
     def send(self, node_id: NodeId, message: list[object]) -> bool:
@@ -201,7 +201,7 @@ class SmallCluster:
                 partition.tick()
                 node.turns.request(partition)
             node.dispatcher.tick()
-            node.postman.tick()
+            node.outbox_relay.tick()
             node.storing.tick()
         self.settle()
 
@@ -236,7 +236,7 @@ class SmallCluster:
     def run(
         self, body: Body, *, revision: int = 1, node: NodeId = 1, context: CallContext | None = None
     ) -> Answer:
-        """The answer to a request."""
+        """The response to a request."""
         answers = self.start(body, revision=revision, node=node, context=context)
         self.settle()
         return answers.answer

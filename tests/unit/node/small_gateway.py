@@ -40,10 +40,10 @@ async def small_client(
     cluster: SmallCluster,
     *,
     limits: Limits | None = None,
-    new_door: Callable[[Limits], ProtocolHandler] = FloHandler,
+    new_handler: Callable[[Limits], ProtocolHandler] = FloHandler,
 ) -> AsyncGenerator[SmallClient]:
     loop = asyncio.get_running_loop()
-    gateway = Gateway(cluster.nodes[1].router, limits or Limits(), loop, new_door=new_door)
+    gateway = Gateway(cluster.nodes[1].router, limits or Limits(), loop, new_handler=new_handler)
     port = await gateway.listen("127.0.0.1", 0)
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     try:

@@ -89,9 +89,11 @@ class Scene:
         in_flight = InFlight(node.dispatcher)
         self.watch = SlowCommandWatch(in_flight)
         server = Server(NodeConfig("unused", partition_count=4), clock, Random(0))
-        door = partial(RespHandler, server, CommandBatcher(node.router, loop.call_soon, in_flight))
-        self.gateway = Gateway(node.router, Limits(), loop, serial_doors={"resp": door})
-        self.gateway.intake = RequestScheduler(
+        handler = partial(
+            RespHandler, server, CommandBatcher(node.router, loop.call_soon, in_flight)
+        )
+        self.gateway = Gateway(node.router, Limits(), loop, serial_handlers={"resp": handler})
+        self.gateway.scheduler = RequestScheduler(
             loop, bytes_max=1 << 30, stall_s=30.0, clock=loop.time
         )
         self.ask = Connection(self.cluster, number)

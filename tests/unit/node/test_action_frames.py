@@ -35,9 +35,9 @@ def frame_of(body: Body, revision: int = 1, context: CallContext | None = None) 
     return encode_request(revision, 1, OP_OF_REQUEST[type(body)], body, context)
 
 
-def exchange(node: Actions, frame: bytes, door: FloHandler | None = None) -> tuple[int, bytes]:
-    """Status and data of the answer."""
-    (item,) = (door or FloHandler(Limits())).receive(frame)
+def exchange(node: Actions, frame: bytes, handler: FloHandler | None = None) -> tuple[int, bytes]:
+    """Status and data of the response."""
+    (item,) = (handler or FloHandler(Limits())).receive(frame)
     assert isinstance(item, ReceivedRequest)
     answer = item.encode(node.run(item.body))
     return RESPONSE_HEADER.unpack_from(answer)[5], answer[HEADER_BYTES:]
@@ -90,8 +90,8 @@ def test_the_setting_concerns_official_v1_workers(
 ) -> None:
     node = Actions()
     node.invoke()
-    door = FloHandler(Limits(), v1_assignment=setting)
-    assert after_the_attempt(exchange(node, frame_of(AWAIT, revision, context), door)[1]) == tail
+    handler = FloHandler(Limits(), v1_assignment=setting)
+    assert after_the_attempt(exchange(node, frame_of(AWAIT, revision, context), handler)[1]) == tail
 
 
 def test_the_setting_has_two_values() -> None:
@@ -101,10 +101,10 @@ def test_the_setting_has_two_values() -> None:
 
 @pytest.mark.parametrize("data", [b"", b'{"n":1}'])
 def test_flo_js_is_known_by_its_invocation(data: bytes) -> None:
-    node, door = Actions(), FloHandler(Limits())
+    node, handler = Actions(), FloHandler(Limits())
     payload = join_payload(Payload(NS, A, b"\x0a" + bytes(10) + data))
-    _, run = exchange(node, request_frame(1, 1, 0x301, payload), door)
-    assert after_the_attempt(exchange(node, frame_of(AWAIT), door)[1]) == data
+    _, run = exchange(node, request_frame(1, 1, 0x301, payload), handler)
+    assert after_the_attempt(exchange(node, frame_of(AWAIT), handler)[1]) == data
     assert node.status(run).worker == b"w"
 
 

@@ -39,7 +39,7 @@ class Node:
         self.served.append(question[1])
         return (question[1],)
 
-    def has_room(self, node_id):
+    def has_capacity(self, node_id):
         return not self.is_full
 
     def send(self, node_id, message):

@@ -1,4 +1,4 @@
-"""Each call gets exactly one answer, which is right about whether it ran."""
+"""Each call gets exactly one response, which is right about whether it ran."""
 
 import pytest
 

@@ -9,7 +9,7 @@ from cluster.primitives.kv.layouts import PUT
 from cluster.state.commands import encode_entry
 from cluster.state.store import Table
 from tests.support.memory_store import MemoryReadTransaction, MemoryWriteTransaction
-from tests.unit.node.pulses_kit import STEP_S, Idle
+from tests.unit.node.heartbeats_kit import STEP_S, Idle
 
 ROWS = 400
 

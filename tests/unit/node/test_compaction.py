@@ -389,7 +389,7 @@ def test_state_follows_only_when_the_log_that_fits_it_is_durable(keeper: Keeper)
 
 
 def far_behind_world(*, log_bytes_max: int = 30_000) -> World:
-    """Three nodes; 3 was away so long that its next entries are gone, and is back."""
+    """Three nodes; 3 was unreachable so long that its next entries are gone, and is back."""
     world = World(3, 3, log_bytes_max=log_bytes_max)
     for pair in world.pairs:
         world.connect(*pair)

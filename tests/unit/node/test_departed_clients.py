@@ -444,7 +444,7 @@ class TestReturns:
 
 
 def test_an_ack_on_the_connection_of_an_official_client_ends_its_blocked_read() -> None:
-    """The answer to the ack must follow that of the read."""
+    """The response to the ack must follow that of the read."""
     client = Client()
     client.send(READING, None)
     client.send(QueueAck(NS, b"mail", (1,)), None)

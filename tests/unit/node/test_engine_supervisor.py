@@ -27,8 +27,8 @@ from flo.wire.status import Reason
 
 class Life:
     def __init__(self, began):
-        self.began, self.duties, self.beats, self.end = began, [], True, None
-        self.assign = self.duties.append
+        self.began, self.assignments, self.beats, self.end = began, [], True, None
+        self.assign = self.assignments.append
 
     def was_heard(self):
         return self.beats
@@ -42,8 +42,8 @@ class Life:
 
 class Watch:
     def __init__(self):
-        self.now, self.duty, self.lives, self.told = 100.0, PartitionAssignment((1,)), [], []
-        self.supervisor = Supervisor(lambda: self.duty, self.launch, self, self.told.append)
+        self.now, self.assignment, self.lives, self.told = 100.0, PartitionAssignment((1,)), [], []
+        self.supervisor = Supervisor(lambda: self.assignment, self.launch, self, self.told.append)
 
     def monotonic(self):
         return self.now
@@ -61,11 +61,11 @@ class Watch:
 
 def test_it_starts_when_needed_and_hears_each_duty_once():
     watch = Watch()
-    watch.duty = None
+    watch.assignment = None
     assert (watch.run(5), watch.lives) == (EngineState(), [])
-    for watch.duty in (PartitionAssignment((1,)), PartitionAssignment((1, 2), (2,))):
+    for watch.assignment in (PartitionAssignment((1,)), PartitionAssignment((1, 2), (2,))):
         watch.run(1)
-    assert [each.duties for each in watch.lives] == [
+    assert [each.assignments for each in watch.lives] == [
         [PartitionAssignment((1,)), PartitionAssignment((1, 2), (2,))]
     ]
     assert watch.told == [EngineState("starting"), EngineState("up")]
@@ -81,7 +81,7 @@ def test_pauses_grow_until_an_engine_has_worked_for_a_minute():
     assert pauses == pytest.approx([0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10], abs=0.13)
     assert watch.run(50) == EngineState("up", 9, 9, "ended with exit code 1")
     assert watch.run(10) == EngineState("up", 9)
-    assert watch.lives[-1].duties == [watch.duty]
+    assert watch.lives[-1].assignments == [watch.assignment]
 
 
 def test_a_silent_engine_is_down_and_later_killed_but_not_for_a_stall_of_its_node():

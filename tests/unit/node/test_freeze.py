@@ -1,4 +1,4 @@
-"""Work that is under way when a cluster is frozen."""
+"""Work that is in progress when a cluster is frozen."""
 
 from cluster.gate.refusals import FROZEN
 from cluster.levels import FREEZES

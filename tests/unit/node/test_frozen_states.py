@@ -26,7 +26,7 @@ def node(tmp_path):
 
 
 def freeze(node):
-    """The request for the digest, which is under way, and what it must be."""
+    """The request for the digest, which is in progress, and what it must be."""
     node.ask(KvPut(NAMESPACE, b"not stored", b"1"))
     node.ask(KvDelete(NAMESPACE, b"7"))
     answers = node.start(RestorePointCreate(with_digests=True))

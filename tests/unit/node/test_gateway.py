@@ -1,4 +1,4 @@
-"""Client connections over real sockets: order of answers, limits, and how they end."""
+"""Client connections over real sockets: order of responses, limits, and how they end."""
 
 import asyncio
 import socket
@@ -112,7 +112,8 @@ async def test_a_broken_frame_ends_the_connection_after_earlier_answers() -> Non
 
 
 async def test_a_client_in_the_middle_of_a_frame_too_long_hears_why() -> None:
-    """Closing with unread data would reset the connection before the client has read the answer."""
+    """Closing with unread data would reset the connection before the client has read the
+    response."""
     async with served(Limits(connection_close_s=60.0)) as node:
         frame = get(1)
         too_long = frame[:4] + (64 << 20).to_bytes(4, "little") + frame[8:]
@@ -152,7 +153,7 @@ async def test_a_client_that_stopped_writing_gets_all_answers(requests_max: int,
 
 
 async def test_a_client_that_writes_and_stops_at_once_gets_its_answer() -> None:
-    """The client stops writing before its answer could be sent."""
+    """The client stops writing before its response could be sent."""
     async with served() as node:
         node.router.answer = echo
         for own in (False, True):

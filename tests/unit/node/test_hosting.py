@@ -1,4 +1,4 @@
-"""Simulated nodes follow a plan: steering, hosting, topology and levels together."""
+"""Simulated nodes follow a plan: reconfiguration, hosting, topology and levels together."""
 
 from collections.abc import Callable
 from dataclasses import replace

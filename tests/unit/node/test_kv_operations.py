@@ -1,4 +1,4 @@
-"""History, JSON documents and expired keys, from the request to the answer."""
+"""History, JSON documents and expired keys, from the request to the response."""
 
 from __future__ import annotations
 

@@ -33,14 +33,14 @@ def cluster():
 
 
 def queue(client, commands):
-    """Sends MULTI and the commands; returns the most that the door has held."""
+    """Sends MULTI and the commands; returns the most that the protocol handler has held."""
     client("MULTI")
     most = 0
     for command in commands:
-        client.door.receive(command)
-        while client.door.has_backlog:
-            client.door.receive(b"")
-        most = max(most, client.door.buffered_bytes)
+        client.handler.receive(command)
+        while client.handler.has_backlog:
+            client.handler.receive(b"")
+        most = max(most, client.handler.buffered_bytes)
     return most
 
 
@@ -97,7 +97,7 @@ def test_flos_own_protocol_keeps_its_limit(cluster):
 def test_a_transaction_beyond_a_limit_is_dropped_while_it_comes(cluster, commands):
     client = Connection(cluster)
     assert queue(client, commands) < 33 * MIB
-    assert client.door.buffered_bytes == 0
+    assert client.handler.buffered_bytes == 0
     assert "at most 100000 commands, 2097160 words and 33554432 bytes" in client("EXEC").message
     assert client("EXISTS k") == 0
 
@@ -191,9 +191,9 @@ def test_a_client_of_version_2_gets_an_error_for_a_value_that_would_end_its_conn
 
 @pytest.mark.parametrize("is_allowed", [False, True])
 def test_a_large_import_is_not_buffered_for_a_client_without_rights(is_allowed):
-    door = FloHandler(Limits())
-    door.allow_large_imports(Limits(), lambda: is_allowed)
+    handler = FloHandler(Limits())
+    handler.allow_large_imports(Limits(), lambda: is_allowed)
     row = (int(Kind.SET_MEMBER), b"ns", b"k", 0, bytes(4 * MIB))
     frame = encode_request(1, 1, OP_OF_REQUEST[ImportRows], ImportRows(0, 1, 0, ((0, row),)))
-    assert door.receive(frame[:-1]) == []
-    assert (door.buffered_bytes > MIB) == is_allowed
+    assert handler.receive(frame[:-1]) == []
+    assert (handler.buffered_bytes > MIB) == is_allowed

@@ -54,7 +54,7 @@ async def test_a_request_is_run_and_answered() -> None:
     channel = await node.connect()
     reply = channel.send(GET, CONTEXT)
     ask = node.router.waiting[0][0]
-    assert (ask.body, ask.context, ask.asker) == (GET, CONTEXT, ProtocolLimits())
+    assert (ask.body, ask.context, ask.protocol_limits) == (GET, CONTEXT, ProtocolLimits())
     node.router.answer_all()
     assert await answer_of(reply) == wire.Value(1, b"a")
 

@@ -7,7 +7,7 @@ import pytest
 from cluster.partition.replica import Replica
 from cluster.primitives.redis.running import homes
 from cluster.primitives.table import new_machine
-from cluster.routing.deadline_extension import OVERTIME_MAX_S
+from cluster.routing.deadline_extension import EXTENSION_MAX_S
 from cluster.state.packing import unpack_arrays
 from cluster.state.yield_points import YieldPoints, sort_resting
 from cluster.storage.wal_config import WalConfig
@@ -192,7 +192,7 @@ def test_calls_wait_for_long_work_beyond_their_timeout(cluster, node):
 
 def test_calls_do_not_wait_for_ever(cluster, partition):
     client = begin(cluster, INCREMENTS * 20)
-    pass_time(cluster, OVERTIME_MAX_S + 2 * TIMEOUT_MS / 1000)
+    pass_time(cluster, EXTENSION_MAX_S + 2 * TIMEOUT_MS / 1000)
     assert partition.is_changing
     assert client.replies[0].message.startswith("ERR outcome unknown")
 

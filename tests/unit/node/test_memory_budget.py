@@ -238,10 +238,10 @@ def test_little_memory_allows_fewer_words(cluster, monkeypatch):
 
 
 def test_a_large_command_that_is_put_off_comes_again_whole(cluster):
-    door = Connection(cluster).door
-    (first,) = door.receive(bulks([b"RPUSH", b"list", *[bytes(MIB // 2)] * 5]))
+    handler = Connection(cluster).handler
+    (first,) = handler.receive(bulks([b"RPUSH", b"list", *[bytes(MIB // 2)] * 5]))
     assert first.encode(RedisReplies(())) == b""
-    assert [each.body for each in door.receive(b"")] == [first.body]
+    assert [each.body for each in handler.receive(b"")] == [first.body]
 
 
 async def test_large_replies_of_the_engine_are_built_in_turn():

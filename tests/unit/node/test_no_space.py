@@ -116,7 +116,7 @@ def test_full_disk_is_logged_once(alone: Alone, caplog: pytest.LogCaptureFixture
 
 @pytest.mark.usefixtures("stores_at_once")
 def test_reads_go_on_while_the_state_cannot_be_written(alone: Alone) -> None:
-    """A committed entry waits to be applied. Its client got no answer, so reads need not show
+    """A committed entry waits to be applied. Its client got no response, so reads need not show
     it."""
     assert alone.put(5).outcomes == [0]
     alone.node.stores[0].full = True
@@ -256,7 +256,7 @@ def test_entries_of_raft_and_reads_go_on_beside_a_log_that_is_too_long() -> None
     keeper.executor.slow = True
     over(keeper, 3)
     keeper.look()
-    assert keeper.node.wal.has_room(1000)
+    assert keeper.node.wal.has_capacity(1000)
     partition = keeper.node.partitions[0]
     group = partition.group
     term, last = group.term, group.last_index
@@ -276,13 +276,13 @@ def test_entries_of_other_leaders_are_refused_only_during_a_job() -> None:
     for partition in keeper.node.partitions.values():
         partition.broken = "CorruptState: for this test"
     keeper.look()
-    assert keeper.node.wal.has_room(1000), "nothing is being done about it"
+    assert keeper.node.wal.has_capacity(1000), "nothing is being done about it"
     for partition in keeper.node.partitions.values():
         partition.broken = None
     keeper.look()  # begins a snapshot
     keeper.look()
     assert keeper.executor.has_jobs
-    assert not keeper.node.wal.has_room(1000)
+    assert not keeper.node.wal.has_capacity(1000)
     assert not keeper.node.partitions[0].log_full, "the disk is not full"
     keeper.tick()
-    assert keeper.node.wal.has_room(1000)
+    assert keeper.node.wal.has_capacity(1000)

@@ -22,7 +22,7 @@ class Side:
         self.node, self.sent = node, []
         clock = SimpleNamespace(monotonic=lambda: 0.0)
         self.calls = NodeCalls(clock)
-        network = SimpleNamespace(has_room=lambda _: True, send=self._send, flush=None)
+        network = SimpleNamespace(has_capacity=lambda _: True, send=self._send, flush=None)
         self.calls.devices = NodeEnvironment(clock, Random(0), network, None, None, id, id)
         self.calls.connected(other, MACHINES)
 

@@ -1,4 +1,4 @@
-"""What official SDKs send and read, at a door and at a small cluster."""
+"""What official SDKs send and read, at a protocol handler and at a small cluster."""
 
 import pytest
 
@@ -23,7 +23,7 @@ BATCH = (StreamItem(b"a", ((b"h", b"1"),)), StreamItem(b"b"))
 def appended(
     v1_append: str, payload: bytes, context: CallContext | None = None
 ) -> tuple[StreamItem, ...]:
-    """The records that a door makes of the payload of a v1 append."""
+    """The records that a protocol handler makes of the payload of a v1 append."""
     append = StreamAppend(NS, b"s", (StreamItem(payload),))
     frame = encode_request(1, 1, OP_OF_REQUEST[StreamAppend], append, context)
     (item,) = FloHandler(Limits(), v1_append=v1_append).receive(frame)

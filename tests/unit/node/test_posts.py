@@ -1,4 +1,4 @@
-"""Posts of reports and commits, and their postman."""
+"""Posts of reports and commits, and their outbox relay."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def test_a_repeated_report_posts_once(runs):
 def test_a_new_postman_repeats_deliveries_without_effect(runs):
     runs.report(runs.held(), posts=(KvIncr(NS, KEYS[0]),) * 600)
     node, before = runs.cluster.nodes[2], runs.partition(0).commands_applied
-    type(node.postman)(node.partitions, node.dispatcher, runs.cluster.clock, 4096).look_at(1)
+    type(node.outbox_relay)(node.partitions, node.dispatcher, runs.cluster.clock, 4096).look_at(1)
     runs.cluster.settle()
     assert runs.partition(0).commands_applied > before
     assert count_of(runs, KEYS[0]) == 600

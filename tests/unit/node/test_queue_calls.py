@@ -1,4 +1,4 @@
-"""Queues, from a request to its answer: at the leader and through another node."""
+"""Queues, from a request to its response: at the leader and through another node."""
 
 from __future__ import annotations
 

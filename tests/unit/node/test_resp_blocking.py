@@ -1,4 +1,5 @@
-"""Blocking Redis commands at doors without sockets, where the test decides on order and time."""
+"""Blocking Redis commands at protocol handlers without sockets, where the test decides on order and
+time."""
 
 from collections import Counter
 from random import Random

@@ -1,4 +1,5 @@
-"""CONFIG and keyspace notifications between the door and real partitions, without sockets."""
+"""CONFIG and keyspace notifications between the protocol handler and real partitions, without
+sockets."""
 
 from random import Random
 
@@ -36,7 +37,7 @@ class Node:
         server = Server(config, self.cluster.clock, Random(0), broadcast)
         self.client = Connection(self.cluster)
         self.caller, self.client.router = self.client.caller, self
-        self.client.door = RespHandler(server, self.node.router, self.client)
+        self.client.handler = RespHandler(server, self.node.router, self.client)
         RespHandler(server, self.node.router, self).receive(bulks([b"PSUBSCRIBE", b"*"]))
 
     def __call__(self, *commands, instead=()):

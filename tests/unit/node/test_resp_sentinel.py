@@ -36,7 +36,7 @@ class Connection:
         cluster = SmallCluster()
         self.server = Server(NodeConfig("unused", **settings), cluster.clock, Random(0))
         self.caller = AccessGate().enter("resp", Origin("127.0.0.1"))
-        self.door = RespHandler(self.server, cluster.nodes[1].router, self)
+        self.handler = RespHandler(self.server, cluster.nodes[1].router, self)
         self.dialled, self.messages = dialled, []
 
     def address(self, end):
@@ -50,7 +50,7 @@ class Connection:
         self.server.masters.view_of = lambda _partition: seen
 
     def raw(self, line):
-        return b"".join(each.answer for each in self.door.receive(bulks(line.encode().split())))
+        return b"".join(each.answer for each in self.handler.receive(bulks(line.encode().split())))
 
     def __call__(self, line):
         reply = decode_reply(self.raw(line))

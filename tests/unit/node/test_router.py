@@ -1,4 +1,4 @@
-"""From a request to its answer: by one key, over several partitions, or at the node."""
+"""From a request to its response: by one key, over several partitions, or at the node."""
 
 import json
 from itertools import product

@@ -222,7 +222,7 @@ def test_a_deferred_leave_spares_the_call_of_the_next_round(monkeypatch, level, 
     runs.report(first, Next.CONTINUE, 2)
     runs.report(runs.take(b"parent")[0], **calling)
     assert runs.partition(1).look(posts.read_count) == 1
-    runs.cluster.nodes[2].postman.look_at(1)
+    runs.cluster.nodes[2].outbox_relay.look_at(1)
     runs.cluster.settle()
     runs.advance(1)
     assert runs.partition(1).look(posts.read_count) == 0

@@ -105,7 +105,7 @@ def test_announcements_give_way_to_starts(runs, monkeypatch):
     listen(runs)
     monkeypatch.setattr(posts, "ROWS_MAX", 30)
     source = runs.partition(ELSEWHERE)
-    monkeypatch.setattr(runs.cluster.nodes[1 + ELSEWHERE % 2].postman, "_writer", _Silent())
+    monkeypatch.setattr(runs.cluster.nodes[1 + ELSEWHERE % 2].outbox_relay, "_writer", _Silent())
     for _ in range(40):
         runs.start(slot=ELSEWHERE)
     assert source.look(posts.read_count) == 3

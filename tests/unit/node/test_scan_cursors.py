@@ -13,7 +13,7 @@ from flo.wire.status import Reason
 from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import SmallCluster
 
-DOORS = (2, 3, 4)
+GATEWAYS = (2, 3, 4)
 """Node 1 has the data, so the others can fail."""
 
 
@@ -21,14 +21,14 @@ class Client(Connection):
     def send(self, command, *, needs_room=None):
         if needs_room is None:
             return super().send(command)
-        self._note(command)  # From a door that has asked other nodes.
+        self._note(command)  # From a protocol handler that has asked other nodes.
         self._run(b"")
         return True
 
 
 @pytest.fixture
 def cluster():
-    return SmallCluster(owners=(1, 1, 1, 1), nodes=(1, *DOORS))
+    return SmallCluster(owners=(1, 1, 1, 1), nodes=(1, *GATEWAYS))
 
 
 def stop(cluster, *nodes):
@@ -52,21 +52,21 @@ def start(cluster, *nodes):
 @pytest.mark.parametrize("space", ["0", "default"])
 @pytest.mark.parametrize("seed", range(4))
 def test_a_scan_repeats_nothing_while_nodes_restart_and_its_keys_go(cluster, space, seed):
-    rng, clients = Random(seed), {node: Client(cluster, node) for node in DOORS}
+    rng, clients = Random(seed), {node: Client(cluster, node) for node in GATEWAYS}
     for client in clients.values():
         client(f"SELECT {space}")
     keys = [f"{'k' * 70}{number}" for number in range(40)]
     clients[2](f"MSET {' v '.join(keys)} v")
     found, cursor, down = [], b"0", 0
     while not found or cursor != b"0":
-        node = rng.choice([each for each in DOORS if each != down])
+        node = rng.choice([each for each in GATEWAYS if each != down])
         cursor, page = clients[node](f"SCAN {cursor.decode()} COUNT 3")
         assert int(cursor) < 2**53
         found += [each.decode() for each in page]
         if page and rng.random() < 0.5:
             clients[node](f"DEL {found[-1]}")
         start(cluster, *[down] * (down > 0))
-        down = rng.choice((0, node, rng.choice(DOORS)))
+        down = rng.choice((0, node, rng.choice(GATEWAYS)))
         stop(cluster, *[down] * (down > 0))
     assert sorted(found) == sorted(keys)
 
@@ -97,7 +97,7 @@ def test_a_cursor_stays_in_its_database(cluster):
     ("add", "scan"), [("HSET k {0} 1", "HSCAN"), ("SADD k {0}", "SSCAN"), ("ZADD k 1 {0}", "ZSCAN")]
 )
 def test_no_node_keeps_the_cursors_of_collections(cluster, add, scan):
-    clients, members = [Client(cluster, node) for node in DOORS], [f"m{n}" for n in range(140)]
+    clients, members = [Client(cluster, node) for node in GATEWAYS], [f"m{n}" for n in range(140)]
     clients[0](*map(add.format, members))
     found, cursors = [], [b"0"]
     while not found or cursors[-1] != b"0":
@@ -112,7 +112,7 @@ def test_no_node_keeps_the_cursors_of_collections(cluster, add, scan):
 
 def test_a_fast_scan_pushes_out_no_slow_one_but_unfinished_ones_do(cluster, monkeypatch):
     monkeypatch.setattr(cursor_cache, "KEPT_MAX", 5)
-    one, two, three = (cluster.nodes[node].parts.cursors for node in DOORS)
+    one, two, three = (cluster.nodes[node].parts.cursors for node in GATEWAYS)
     place = ScanPosition(b"redis0", 0, b"k")
     slow, abandoned = one.make(place), one.make(place)
     for _ in range(20):

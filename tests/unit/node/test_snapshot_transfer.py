@@ -90,7 +90,7 @@ class Ends:
         cluster.connect(1, 3)
         cluster.run((1, 3), ticking=())
         assert cluster[1].group.needing_snapshot == [3]
-        self.has_room = True
+        self.has_capacity = True
         self.completed: list[IncomingSnapshot] = []
         self.transfers: list[SnapshotTransfer] = []
         self.to_follower: list[Message] = []
@@ -107,7 +107,7 @@ class Ends:
             member.log,
             snapshots,
             clock=self.cluster.clock,
-            has_room=lambda _: self.has_room,
+            has_capacity=lambda _: self.has_capacity,
             on_complete=self.completed.append,
             config=self.config,
         )
@@ -257,9 +257,9 @@ def test_bytes_in_flight_are_limited_by_the_window(ends: Ends) -> None:
 
 def test_link_without_room_gets_nothing_until_it_has_some(ends: Ends) -> None:
     ends.round()
-    ends.has_room = False
+    ends.has_capacity = False
     assert ends.run(5) == []
-    ends.has_room = True
+    ends.has_capacity = True
     ends.run()
     assert content_of(ends.completed[0]) == CONTENT
 

@@ -7,7 +7,7 @@ import pytest
 
 from cluster.gate.request import ClientRequest
 from cluster.partition.staging import PART_BYTES
-from cluster.protocols.resp.steps import ASKER
+from cluster.protocols.resp.steps import PROTOCOL_LIMITS
 from cluster.state.packing import pack
 from cluster.state.store import Table
 from cluster.storage.wal_config import WalConfig
@@ -15,7 +15,7 @@ from flo.wire.messages.redis import ATOMIC, DATABASES, TAG, TAGGED, RedisRead, R
 from flo.wire.routing import partition_of
 from tests.simulation.node import RARE_THINGS
 from tests.simulation.world import World
-from tests.unit.node.pulses_kit import STEP_S, Idle
+from tests.unit.node.heartbeats_kit import STEP_S, Idle
 
 HOMES = {partition_of(name, TAG, 3): name for name in DATABASES}
 VALUE = Random(0).randbytes(3 << 20)
@@ -58,11 +58,11 @@ class Slow(Idle):
     def start(self, node, partition, commands, kind=RedisWrite):
         answers = []
         body = kind(HOMES[partition], partition, TAGGED | ATOMIC, pack(commands))
-        self.nodes[node].ask(ClientRequest(body, None, ASKER), answers.append)
+        self.nodes[node].ask(ClientRequest(body, None, PROTOCOL_LIMITS), answers.append)
         return answers
 
     def wait(self, answers):
-        """The seconds until the answer."""
+        """The seconds until the response."""
         begun = self.world.clock.now
         while not answers:
             assert self.world.clock.now < begun + 30
@@ -108,12 +108,12 @@ def test_a_slow_link_costs_no_election_no_timeout_and_others_one_window():
 def test_a_leader_that_is_lost_halfway_leaves_nothing_and_the_retry_runs_once(parts):
     cluster = Slow(bytes_per_s=40 << 20)
     (leader,) = cluster.leaders()
-    door = leader % 3 + 1
-    large = cluster.start(door, 0, LARGE)
+    handler = leader % 3 + 1
+    large = cluster.start(handler, 0, LARGE)
     cluster.run_until_staged(leader, parts)
     cluster.nodes[leader].paused = True
     while not large:
-        assert cluster.call(door, 0, LOOK, RedisRead) in (NOTHING, ALL)
+        assert cluster.call(handler, 0, LOOK, RedisRead) in (NOTHING, ALL)
     assert large[0].replies == (b":1\r\n", b"+OK\r\n", b"+OK\r\n")
     cluster.heal()
     cluster.run(2)

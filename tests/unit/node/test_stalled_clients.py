@@ -81,7 +81,7 @@ class FakeTransport(asyncio.Transport):
 
 
 class Stalled:
-    """A client with unread answers of 10 MiB, whose transport has asked to write no more."""
+    """A client with unread responses of 10 MiB, whose transport has asked to write no more."""
 
     def __init__(self) -> None:
         self.loop = FakeLoop()
@@ -90,7 +90,7 @@ class Stalled:
         loop = cast("asyncio.AbstractEventLoop", self.loop)
         self.gateway = Gateway(self.router, limits, loop)
         # By the real clock, a pass would be over whenever this process loses the processor.
-        self.gateway.intake = RequestScheduler(
+        self.gateway.scheduler = RequestScheduler(
             loop, bytes_max=limits.requests_bytes_max, stall_s=STALL_S, clock=self.loop.time
         )
         self.transport = FakeTransport()

@@ -55,7 +55,7 @@ def test_a_wrong_time_that_was_never_committed_is_forgotten():
 
 
 def test_a_follower_does_not_count_the_time_in_which_the_leader_was_down():
-    """At half speed, a restarted leader goes on from the last timestamp, behind a survivor."""
+    """At half speed, a restarted leader continues from the last timestamp, behind a survivor."""
     world, leader = started()
     leader.clock.wall_offset_ms += HOUR_MS
     write(world, 1, ALL)

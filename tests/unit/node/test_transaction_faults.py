@@ -87,7 +87,7 @@ def committed(cluster: SmallCluster, txn: int) -> TxnCommitted:
 
 
 class TestTheClockLeapsBeforeARetry:
-    """The outcome of the first try is deleted, and the retry has the same sequence number."""
+    """The outcome of the first attempt is deleted, and the retry has the same sequence number."""
 
     @staticmethod
     def retried(cluster: SmallCluster, *leaps_s: int) -> tuple[object, object]:
@@ -313,8 +313,8 @@ _OF_THE_STATE: dict[str, Callable[[int], Body]] = {
 
 
 class TestWithoutAReadIndex:
-    """Calls whose answer does not depend on the state need no read index, even at a leader that may
-    have lost its majority."""
+    """Calls whose response does not depend on the state need no read index, even at a leader that
+    may have lost its majority."""
 
     @pytest.fixture
     def txn(self, cluster: SmallCluster) -> int:
@@ -381,7 +381,7 @@ class TestALostLeadership:
     def test_call_of_an_earlier_term_is_retried(
         self, cluster: SmallCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        """Its read index was confirmed while the leader led, but the answer came later."""
+        """Its read index was confirmed while the leader led, but the response came later."""
         txn = begin(cluster)
         ok(cluster, KvIncr(NS, A, txn=txn))
         fill_disk(cluster, monkeypatch)

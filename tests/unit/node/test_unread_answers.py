@@ -1,4 +1,4 @@
-"""The size of unread answers is limited, whatever the client requested."""
+"""The size of unread responses is limited, whatever the client requested."""
 
 from functools import partial
 
@@ -21,7 +21,7 @@ ANSWERS = {
     for vector in (*SERVED_RESPONSES, *OWN_RESPONSES)
     if not isinstance(answer := answer_of(vector), Refusal)
 }
-"""By operation, an answer that is none but a success."""
+"""By operation, a response that is none but a success."""
 
 
 class Loop:
@@ -30,7 +30,7 @@ class Loop:
 
 
 class FullNode:
-    """Has no room for one more byte of answers."""
+    """Has no capacity for one more byte of responses."""
 
     def __init__(self):
         self.limits = Limits()
@@ -39,7 +39,7 @@ class FullNode:
         self.is_stopping = False
         self.unread = ByteBudget(1)
 
-    def has_room(self, nbytes):
+    def has_capacity(self, nbytes):
         return False
 
     def flush_later(self, answers):
@@ -69,7 +69,7 @@ def test_reads_are_refused_and_writes_run_when_too_much_is_unread(op):
         return
     hooks = {"on_flush": list, "on_stall": list, "on_silence": list}
     answers = ClientResponses(FullNode(), Transport(), AccessGate().own_caller("flo"), **hooks)
-    assert answers.has_room(16 << 10), "a client with nothing unread gets short answers"
+    assert answers.has_capacity(16 << 10), "a client with nothing unread gets short answers"
     answers.reply(bytes(16 << 10))
     # Compiled code checks the types of the names that it needs to give a task back.
     fields = (b"" if name in ("namespace", "worker") else 0 for name in op.request._fields)

@@ -1,5 +1,5 @@
-"""Each blocked dequeue has its own session, so that it gets its message even if the answer is lost
-or it stops at that moment."""
+"""Each blocked dequeue has its own session, so that it gets its message even if the response is
+lost or it stops at that moment."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Watching, time to live and deletion by prefix, from the request to the answer."""
+"""Watching, time to live and deletion by prefix, from the request to the response."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ class TestWaiting:
     def test_the_end_of_the_wait_tells_what_was_reached(
         self, cluster: SmallCluster, node: int, exact: bool
     ) -> None:
-        """Else the client would go on from so far back that changes are forgotten."""
+        """Else the client would continue from so far back that changes are forgotten."""
         recent = cluster.nodes[1].partitions[0].replica.recent
         recent.written = ChangeBuffer(8, recent.last)
         answers = wait(cluster, node, exact=exact, wait_ms=1000)

@@ -1,4 +1,5 @@
-"""The work of one pass of the event loop is bounded, so that ticks and pulses stay on time.
+"""The work of one pass of the event loop is bounded, so that ticks and node heartbeats stay on
+time.
 
 The tests count work. Their clock stands still, so no time limit helps.
 """
@@ -18,7 +19,7 @@ from tests.unit.node.small_cluster import SmallCluster
 
 PEERS = (2, 3, 4, 5)
 CALLS = 2000
-"""Of each peer, which may have twice as many under way."""
+"""Of each peer, which may have twice as many in progress."""
 
 
 def forwarded_puts(count):

@@ -94,7 +94,7 @@ class Member:
         self.start()
 
     def install(self, base_index: int, base_term: int) -> None:
-        """A snapshot takes the place of log and state; the process goes on with new objects."""
+        """A snapshot takes the place of log and state; the process continues with new objects."""
         self.log.reset(base_index, base_term)
         self.sync()
         self.start()
@@ -143,7 +143,7 @@ class Member:
         self.after_sync()
 
     def turn_without_sync(self) -> None:
-        """As on a slow disk: what needs no sync goes on."""
+        """As on a slow disk: what needs no sync continues."""
         self.before_sync()
         self.after_sync()
 

@@ -12,7 +12,7 @@ from tests.unit.raft.kit import WAL, Cluster, Message, founding_members, numbere
 
 
 def far_behind(base: int = 8) -> Cluster:
-    """1 leads and 2 follows; both have let go of what 3, which was away, needs next."""
+    """1 leads and 2 follows; both have let go of what 3, which was unreachable, needs next."""
     cluster = Cluster()
     cluster.elect(1)
     cluster.run()

@@ -14,7 +14,7 @@ from tests.unit.raft.kit import Cluster, Member
 
 
 class WalWithoutRoom:
-    """A write-ahead log whose `has_room` the test decides. Implements `SyncedLog`."""
+    """A write-ahead log whose `has_capacity` the test decides. Implements `SyncedLog`."""
 
     def __init__(self, member: Member) -> None:
         self._wal = member.wal
@@ -29,7 +29,7 @@ class WalWithoutRoom:
     def durable_lsn(self) -> int:
         return self._wal.durable_lsn
 
-    def has_room(self, nbytes: int) -> bool:
+    def has_capacity(self, nbytes: int) -> bool:
         return not self.full
 
     def note_level(self, _level: int) -> bool:
@@ -131,7 +131,7 @@ def test_full_follower_is_not_sent_the_same_entries_at_network_speed(
 
 
 def test_follower_with_a_divergent_tail_catches_up_after_a_full_disk(cluster: Cluster) -> None:
-    """Its answer to a message that it could not take must not ask for acknowledged entries."""
+    """Its response to a message that it could not take must not ask for acknowledged entries."""
     old = cluster.elect(2)
     cluster.run()
     cluster.isolate(1)

@@ -1,5 +1,5 @@
 """A replica that lost its disk returns with another id, which counts only once a configuration
-names it (row 36)."""
+names it."""
 
 from dataclasses import replace
 
@@ -141,7 +141,8 @@ def test_loss_of_one_of_two_voters_stops_the_group_and_loses_nothing() -> None:
 
 
 def test_replica_that_lacks_what_the_lost_one_had_acknowledged_is_not_made_leader() -> None:
-    """Entry on 1 and 3; 3 loses its disk, 1 is away: 2 and the new 3 must not go on without it."""
+    """Entry on 1 and 3; 3 loses its disk, 1 is unreachable: 2 and the new 3 must not continue
+    without it."""
     cluster = led_by_1(3)
     cluster.isolate(2)
     cluster[1].propose(b"acknowledged")

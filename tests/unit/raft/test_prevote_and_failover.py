@@ -12,7 +12,7 @@ from tests.unit.raft.kit import Cluster, Message, founding_members
 
 
 def ask(cluster: Cluster, voter: int, candidate: int, *, behind: int = 0) -> Message:
-    """The answer to a pre-vote request."""
+    """The response to a pre-vote request."""
     member = cluster[voter]
     end = member.log.last_index - behind
     member.group.step(

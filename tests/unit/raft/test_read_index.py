@@ -1,4 +1,4 @@
-"""Linearizable reads (row 25): what confirms a read, and what must not."""
+"""Linearizable reads: what confirms a read, and what must not."""
 
 from cluster.raft import messages
 from cluster.raft.reads import ReadIndex, ReadReady
@@ -242,7 +242,7 @@ def test_same_peer_twice_is_no_majority_of_five() -> None:
 
 
 def asked(cluster: Cluster) -> set[int]:
-    """The followers of node 1 that a probe is under way to."""
+    """The followers of node 1 that a probe is in progress to."""
     return {peer for peer in (2, 3) if cluster.sent(1, peer, messages.PROBE)}
 
 

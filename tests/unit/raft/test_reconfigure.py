@@ -1,4 +1,4 @@
-"""Configuration entries: the rules for appending one, and what follows from it (rows 7 to 9)."""
+"""Configuration entries: the rules for appending one, and what follows from it."""
 
 import pytest
 

@@ -141,7 +141,7 @@ def test_row_18_follower_forwards_nothing() -> None:
 
 
 def test_row_18_answer_to_a_request_from_before_a_restart_is_not_given_to_a_later_one() -> None:
-    """Node 1 forwards a write to node 2, which leads, and is restarted before the answer."""
+    """Node 1 forwards a write to node 2, which leads, and is restarted before the response."""
     network, partition = FakeNetwork(1), FakePartition(0, 2)
     partition.group.leader = 2
     leader = CallForwarder(network, {0: partition}, flush_soon=nothing, request_turn=nobody_cares)

@@ -1,7 +1,7 @@
 """Two clusters that meet the same random events: one as in the product, and one whose replicas
 leave every append and all counting to the library.
 
-After each event their logs, commit indexes and messages under way must be equal. So each replica
+After each event their logs, commit indexes and messages in progress must be equal. So each replica
 always gets the same messages as its twin. Only leaders are ticked, and an election is an event:
 the library draws a new election deadline for each append, so the twins' timers would differ.
 """

@@ -171,7 +171,7 @@ class Bench:
             yield txn
 
     def copy(self) -> MemoryStore:
-        """Goes on with another store, as from a snapshot and with the log after it."""
+        """Continues with another store, as from a snapshot and with the log after it."""
         assert isinstance(self.store, MemoryStore)
         self.store = copied = MemoryStore.from_dump(self.store.dump())
         self.crash()

@@ -144,7 +144,7 @@ class QueueBench(Bench):
         return [message[0] for message in self.messages(result)]
 
     def messages(self, result: Result) -> tuple[Answered, ...]:
-        """What the answer to a dequeue holds, without tokens."""
+        """What the response to a dequeue holds, without tokens."""
         return tuple(cast("Answered", message[:5]) for message in self._answered(result))
 
     def taken(

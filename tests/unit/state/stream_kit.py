@@ -241,7 +241,7 @@ EVERY_COMMAND: list[Command] = [
 
 
 def recorded(records: object) -> list[Recorded]:
-    """Records of an answer."""
+    """Records of a response."""
     rows = cast("Iterable[tuple[int, int, int, Headers, bytes]]", records)
     return [Recorded((row[0], row[1]), row[4], row[3], row[2]) for row in rows]
 

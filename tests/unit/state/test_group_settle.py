@@ -397,7 +397,7 @@ class TestOrder:
 
 
 class TestTooLarge:
-    """Records that do not fit into an answer to this client."""
+    """Records that do not fit into a response to this client."""
 
     def test_shared_group_goes_on_behind_it(self, bench: StreamBench) -> None:
         ids = bench.append(bytes(1000), b"a")

@@ -159,7 +159,7 @@ class TestDeadKeys:
             assert txn.get(Table.META, b"graves") is None
             context = Context()
             context.load(txn, 0, 0)
-            assert context.graves.nbytes == 0
+            assert context.tombstones.nbytes == 0
 
 
 class TestOldClusters:

@@ -77,7 +77,7 @@ def run(script, call=lambda _words, _resp3: OK, box=None, seconds=0.3, rest=lamb
     if sha not in box.compiled:
         box.compile(sha, text, started(0.3), writes=None)
     watch = started(seconds, rest)
-    return box.run(sha, ((), (b"a",)), call, watch, resp3=False, dice=lambda: SeededRandom(b""))
+    return box.run(sha, ((), (b"a",)), call, watch, resp3=False, rng=lambda: SeededRandom(b""))
 
 
 def started(seconds, rest=lambda: True):

@@ -1,4 +1,4 @@
-"""Damages copies of a small state, and compares every answer with a model.
+"""Damages copies of a small state, and compares every response with a model.
 
 As a program, `damage_kit FOLDER MODE COUNT SEED` prints the outcomes as JSON. Trials run in forked
 processes, since LMDB may crash. The modes:

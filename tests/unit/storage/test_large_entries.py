@@ -126,8 +126,8 @@ def test_no_space_to_reserve_is_a_full_disk(wal, storage, monkeypatch):
     names = storage.list()
     fail_to_reserve(monkeypatch, errno.ENOSPC)
     wal.prepare_next_segment()
-    assert not wal.has_room(LARGE)
+    assert not wal.has_capacity(LARGE)
     assert storage.list() == names
     monkeypatch.undo()
     wal.prepare_next_segment()
-    assert wal.has_room(LARGE)
+    assert wal.has_capacity(LARGE)

@@ -14,7 +14,7 @@ from cluster.restore.salvage.partitions import SalvageSource, salvage
 from cluster.restore.states import States
 from cluster.state.errors import StoreMerging
 from cluster.state.store import Table
-from cluster.state.yield_points import NO_RESTS
+from cluster.state.yield_points import NO_YIELD_POINTS
 from cluster.storage import files
 from cluster.storage.lmdb_store import LmdbStore
 from tests.unit.state.helpers import START_MS, commands_entry, delete, level_entry, put
@@ -39,7 +39,7 @@ def merging(request, tmp_path):
     digest = replica.digest()
     with replica.view() as (overlay, _):
         replica.abandon()
-    store.write_pending(overlay, NO_RESTS)
+    store.write_pending(overlay, NO_YIELD_POINTS)
     yield store, digest
     store.discard()
 

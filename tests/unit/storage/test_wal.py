@@ -176,7 +176,7 @@ def test_the_loop_thread_appends_while_a_helper_syncs(tmp_path: Path) -> None:
 
 
 class _GatedFile:
-    """Delays the sync of one file until the test lets it go on."""
+    """Delays the sync of one file until the test lets it continue."""
 
     def __init__(self, storage: _GatedStorage, name: str) -> None:
         self._storage = storage
@@ -333,7 +333,7 @@ def test_after_a_failed_sync_every_call_is_refused() -> None:
         lambda: wal.complete(ticket),
         wal.seal,
         wal.prepare_next_segment,
-        lambda: wal.has_room(1),
+        lambda: wal.has_capacity(1),
         lambda: group.append(2, 1, b""),
         lambda: group.truncate_from(1),
         lambda: group.set_hard_state(HardState(5, 0, 0)),

@@ -192,7 +192,7 @@ def _full_log() -> tuple[MemoryStorage, Wal]:
         sync(wal)
     storage.space_bytes = 0
     wal.prepare_next_segment()
-    assert not wal.has_room(SMALL.entry_bytes_max)
+    assert not wal.has_capacity(SMALL.entry_bytes_max)
     return storage, wal
 
 
@@ -201,7 +201,7 @@ def test_a_release_gives_a_full_disk_its_next_segment() -> None:
     forget(wal, 2)
     assert wal.plan_release()
     wal.release()
-    assert wal.has_room(SMALL.entry_bytes_max)
+    assert wal.has_capacity(SMALL.entry_bytes_max)
     assert storage.space_bytes == 0
     append(wal.group(1), 3, nbytes=900)
     sync(wal)
@@ -217,11 +217,11 @@ def test_space_that_a_removal_made_is_noticed() -> None:
     sync(wal)
     storage.space_bytes = 0
     wal.prepare_next_segment()
-    assert not wal.has_room(smaller.entry_bytes_max)
+    assert not wal.has_capacity(smaller.entry_bytes_max)
     forget(wal, 1)
     wal.plan_release()
     wal.release()
-    assert wal.has_room(smaller.entry_bytes_max)
+    assert wal.has_capacity(smaller.entry_bytes_max)
     assert sequences(storage) == [2, 3, 4]
 
 

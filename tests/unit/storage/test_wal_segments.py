@@ -244,9 +244,9 @@ def _full_log(config: WalConfig = SMALL) -> tuple[MemoryStorage, Wal]:
 
 def test_a_full_disk_refuses_entries_that_have_no_room_and_takes_those_that_have() -> None:
     storage, wal = _full_log()
-    assert not wal.has_room(SMALL.entry_bytes_max)
+    assert not wal.has_capacity(SMALL.entry_bytes_max)
     count = 0
-    while wal.has_room(1):
+    while wal.has_capacity(1):
         append(wal.group(1), 1, nbytes=1)
         sync(wal)
         count += 1
@@ -263,7 +263,7 @@ def test_a_full_disk_refuses_entries_that_have_no_room_and_takes_those_that_have
 def test_buffered_records_count_as_used_room() -> None:
     _, wal = _full_log()
     count = 0
-    while wal.has_room(50):
+    while wal.has_capacity(50):
         append(wal.group(1), 1, nbytes=50)
         count += 1
         assert count < 100
@@ -280,13 +280,13 @@ def test_partial_segment_is_deleted_when_the_disk_is_full() -> None:
 def test_room_returns_with_space() -> None:
     storage, wal = _full_log()
     storage.space_bytes = None
-    assert not wal.has_room(SMALL.entry_bytes_max), "nobody looked yet"
+    assert not wal.has_capacity(SMALL.entry_bytes_max), "nobody looked yet"
     wal.prepare_next_segment()
-    assert wal.has_room(SMALL.entry_bytes_max)
+    assert wal.has_capacity(SMALL.entry_bytes_max)
     append(wal.group(1), 3, nbytes=900)
     sync(wal)
     assert wal.group(1).durable_index == wal.group(1).last_index
-    assert wal.has_room(SMALL.entry_bytes_max), "also when the segment that was ready is in use"
+    assert wal.has_capacity(SMALL.entry_bytes_max), "also when the segment that was ready is in use"
 
 
 def test_while_the_disk_is_full_a_segment_is_asked_for_now_and_then() -> None:
@@ -315,7 +315,7 @@ def test_a_ticket_without_room_is_kept_and_written_when_space_returns() -> None:
     assert ticket is not None
     with pytest.raises(WalFull):
         wal.write_and_sync(ticket)
-    assert not wal.has_room(1)
+    assert not wal.has_capacity(1)
     storage.space_bytes = None
     wal.write_and_sync(ticket)
     wal.complete(ticket)
@@ -329,10 +329,10 @@ def test_a_log_that_begins_on_a_full_disk_waits_for_space() -> None:
     storage = MemoryStorage()
     storage.space_bytes = 100
     wal = Wal.open(storage, SMALL)
-    assert not wal.has_room(1)
+    assert not wal.has_capacity(1)
     storage.space_bytes = None
     wal.prepare_next_segment()
-    assert wal.has_room(1)
+    assert wal.has_capacity(1)
 
 
 def test_other_failure_while_preparing_makes_the_log_unusable() -> None:

@@ -1,4 +1,4 @@
-"""Every answer vector of a served operation: written from the result, and read as it."""
+"""Every response vector of a served operation: written from the result, and read as it."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def decoded(vector: Vector) -> Result | Refusal:
 
 
 def received(vector: Vector, *pieces: bytes) -> list[Answer]:
-    """What a client makes of an answer that comes in these pieces: nothing before the last."""
+    """What a client makes of a response that comes in these pieces: nothing before the last."""
     client = ClientConnection()
     context = CallContext(None, None, None, False, 1000) if extended(vector) else None
     for _ in range(RESPONSE_HEADER.unpack_from(vector.frame)[2]):
@@ -93,7 +93,7 @@ def plain(answer: Result | Refusal, revision: int) -> Result | Refusal:
     return answer
 
 
-# The SDKs accept a put's empty answer: we always send the version. One takes the words of "not
+# The SDKs accept a put's empty response: we always send the version. One takes the words of "not
 # found" for a version: we send none.
 @for_each([v for v in ANSWERS if may_be_sent(v)], name=ids)
 def test_is_written_byte_for_byte(vector: Vector) -> None:
@@ -203,5 +203,5 @@ def test_a_reason_of_ours_is_unclassified_for_official_clients() -> None:
 
 
 def test_every_answer_is_of_an_operation_that_some_request_names() -> None:
-    """So the answers of an operation are tested from the day it is served, whatever its name."""
+    """So the responses of an operation are tested from the day it is served, whatever its name."""
     assert [v.name for v in RESPONSES if v.code is None and v not in BAD_FRAMES] == []

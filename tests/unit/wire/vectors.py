@@ -122,7 +122,7 @@ EXAMPLES = {
 }
 
 REQUESTS = load("requests.jsonl", {})
-# Of all operations, also of those that are not served yet: their answers wait for them here.
+# Of all operations, also of those that are not served yet: their responses wait for them here.
 CODES = {op.name: op.code for op in OPS.values()} | {
     v.op_name.split(" ")[0]: v.code for v in REQUESTS if v.revision > 0 and v.code is not None
 }
@@ -144,7 +144,7 @@ OWN_REQUESTS = [vector for vector in OWN if vector.row["kind"] == "request"]
 OWN_RESPONSES = [vector for vector in OWN if vector.row["kind"] == "response"]
 SERVED_REQUESTS = [v for v in REQUESTS if v.revision > 0 and v.code in OPS]
 OTHER_REQUESTS = [v for v in REQUESTS if v.revision > 0 and v.code not in OPS]
-# What an SDK makes of bytes that no server may send is not among the answers of an operation.
+# What an SDK makes of bytes that no server may send is not among the responses of an operation.
 SERVED_RESPONSES = [
     v
     for v in RESPONSES

@@ -31,7 +31,7 @@ def _create(vector):
 
 def _text(vector, ok):
     if "yaml" in vector.args:
-        # The last answer of a sync: to a create, or the definition that made one needless.
+        # The last response of a sync: to a create, or the definition that made one needless.
         ok = vector.args["yaml"] if vector.args["server has"] else "hello"
     return Refusal(Reason.NOT_FOUND, Ran.NO, "") if ok is None else wire.WorkflowText(as_bytes(ok))
 

@@ -19,7 +19,7 @@ COLOR_MAX = 64
 async def listing(call: Call) -> list[Environment]:
     """Those that the caller may read, by name."""
     recorded = (await call.site.part(Registry).read()).environments
-    if call.visit is not None and call.visit.home is not None:
+    if call.caller_context is not None and call.caller_context.home is not None:
         names = {call.gateway.namespace.decode()}
     else:
         used = [each for each in await contents.namespaces(call.gateway) if each != ENGINE]
@@ -30,11 +30,15 @@ async def listing(call: Call) -> list[Environment]:
 async def get(call: Call, given: str) -> Environment:
     """One that has a record, or data, or is that of the caller's key."""
     name = environment_of(given)
-    assert call.visit is not None
-    if denial := call.visit.refuse(READ, name.encode(), "reading an environment"):
+    assert call.caller_context is not None
+    if denial := call.caller_context.refuse(READ, name.encode(), "reading an environment"):
         raise ApiError(*denial)
     found = (await call.site.part(Registry).read()).environments.get(name)
-    if found or call.visit.home or await contents.held(call.site.gateway_of(name.encode())):
+    if (
+        found
+        or call.caller_context.home
+        or await contents.held(call.site.gateway_of(name.encode()))
+    ):
         return found or Environment(name)
     raise not_found(f"environment {name!r} not found: it has no record and no data")
 

@@ -1,4 +1,4 @@
-"""Changes and reads the cluster's API keys, with the rights of the caller."""
+"""Changes and reads the cluster's API keys, with the permissions of the caller."""
 
 import asyncio
 
@@ -64,11 +64,11 @@ async def remove(call: Call, name: str) -> KeyReport:
 
 async def _run(call: Call, order: KeyRequest) -> KeyReport:
     """Repeats the order through a change of leader. Raises ApiError."""
-    assert call.visit is not None
+    assert call.caller_context is not None
     now = asyncio.get_running_loop().time
     until = now() + _PATIENCE_S
     doubt: Denial | None = None
-    while isinstance(outcome := await call.visit.order(order), Denial):
+    while isinstance(outcome := await call.caller_context.order(order), Denial):
         if outcome.code == _UNKNOWN:
             doubt = outcome
         if outcome.code not in (_UNKNOWN, "unavailable") or now() >= until:

@@ -1,4 +1,4 @@
-"""The REST routes of projects. A project only groups environments, and gives no right."""
+"""The REST routes of projects. A project only groups environments, and gives no permission."""
 
 from os import urandom
 
@@ -73,7 +73,7 @@ async def _create(call: Call) -> Reply:
 async def _list(call: Call) -> Reply:
     records = await call.site.part(Registry).read()
     projects = sorted(records.projects.values(), key=lambda each: each.name)
-    if call.visit is not None and call.visit.home is not None:
+    if call.caller_context is not None and call.caller_context.home is not None:
         name = call.gateway.namespace.decode()
         own = records.environments.get(name, Environment(name)).project
         projects = [each for each in projects if each.id == own]

@@ -92,7 +92,7 @@ class Registry:
                 records = await self.read()
                 record = decide(records)
                 if not deletes:
-                    _check_room(records, record)
+                    _check_capacity(records, record)
                     now_ms = gateway.now_ms()
                     created_ms = record.created_ms or now_ms
                     record = record._replace(created_ms=created_ms, updated_ms=now_ms)
@@ -113,7 +113,7 @@ def _key_of(record: Project | Environment) -> bytes:
     return _ENVIRONMENT + record.name.encode()
 
 
-def _check_room(records: Records, record: Project | Environment) -> None:
+def _check_capacity(records: Records, record: Project | Environment) -> None:
     if isinstance(record, Project):
         kind, names = "projects", {*records.projects, record.id}
     else:

@@ -94,7 +94,7 @@ class Page:
         """That of the last one."""
 
     def add(self, history: History, marks: Iterable[EntryPosition]) -> bool:
-        """Returns whether all have found room."""
+        """Returns whether all have found capacity."""
         for mark in marks:
             if len(self.events) == self._limit or self._room < 0:
                 return False

@@ -61,7 +61,7 @@ class Api:
         self,
         routes: Sequence[Route],
         gateway_of: Callable[[bytes], Gateway],
-        porter: Authenticator,
+        authenticator: Authenticator,
         origins: Sequence[str] = (),
         hosts: Iterable[str] = (),
         *,
@@ -71,7 +71,7 @@ class Api:
         self.folder = folder
         self._router = Router([audited(each, call_of(each)) for each in routes])
         self._gateway_of = gateway_of
-        self.porter = porter
+        self.authenticator = authenticator
         self._admissions: set[Admission] = set()
         self._guard = OriginGuard(origins, hosts)
         self._common: Headers = [*_ALWAYS, (b"vary", b"Origin")] if origins else _ALWAYS
@@ -86,13 +86,13 @@ class Api:
 
     @property
     def is_closed(self) -> bool:
-        return self.porter.is_closed
+        return self.authenticator.is_closed
 
     def gateway_of(self, namespace: bytes) -> Gateway:
         return self._gateway_of(namespace)
 
     def review(self) -> None:
-        """Checks the rights of the calls under way again. Call it now and then."""
+        """Checks the permissions of the calls in progress again. Call it now and then."""
         for admission in self._admissions:
             admission.review()
 
@@ -118,7 +118,7 @@ class Api:
         exchange = Exchange(scope, receive, send, Body(self._budget))
         permit = ReplyPermit(self._permits)
         on_start = scope.get("state", {}).get(ON_START)
-        admission = Admission(self.porter, scope)
+        admission = Admission(self.authenticator, scope)
         self._admissions.add(admission)
         counts.under_way += 1
         try:
@@ -161,7 +161,9 @@ class Api:
         except ApiError as error:
             await exchange.refuse_method(error)
             return
-        call = Call(self, self._gateway_of(namespace), headers, parts, query, b"", admission.visit)
+        call = Call(
+            self, self._gateway_of(namespace), headers, parts, query, b"", admission.caller_context
+        )
         if isinstance(route, WatchRoute):
             await exchange.watch(route, call)
         elif isinstance(route, SocketRoute):
@@ -180,7 +182,7 @@ class Api:
         exchange.common = self._common
         if origin is not None and self._guard.is_listed(origin):
             exchange.common = [*self._common, (b"access-control-allow-origin", origin), _EXPOSED]
-        objection = self._guard.objection(host, origin, any_host=self.porter.is_closed)
+        objection = self._guard.objection(host, origin, any_host=self.authenticator.is_closed)
         if objection is not None:
             raise ApiError("permission_denied", objection)
         if self._counts.under_way > CALLS_MAX:

@@ -1,4 +1,4 @@
-"""Checks the key of one call, ends the call when that key is withdrawn, and audits its deeds."""
+"""Checks the key of one call, ends the call when that key is revoked, and audits its deeds."""
 
 import asyncio
 from collections.abc import Iterator, Mapping
@@ -22,15 +22,15 @@ _WITHDRAWN = Denial(
 class Admission:
     """Make it in the task of the call, and call `leave` at its end."""
 
-    __slots__ = ("_is_socket", "_need", "_task", "ending", "visit")
+    __slots__ = ("_is_socket", "_need", "_task", "caller_context", "ending")
 
-    def __init__(self, porter: Authenticator, scope: Mapping[str, Any]) -> None:
+    def __init__(self, authenticator: Authenticator, scope: Mapping[str, Any]) -> None:
         self._task = asyncio.current_task()
         self._is_socket = scope["type"] == "websocket"
         self._need: tuple[int, bytes | None, str] | None = None
         self.ending: ApiError | None = None
         """Why it has cancelled the call."""
-        self.visit = porter.enter(
+        self.caller_context = authenticator.enter(
             scope["client"],
             scope["server"],
             self._end,
@@ -39,28 +39,29 @@ class Admission:
 
     def check(self, target: Target, headers: Mapping[str, str], query: Mapping[str, str]) -> bytes:
         """Returns the namespace in which the call may run. Raises ApiError."""
-        visit, name = self.visit, target.name
+        caller_context, name = self.caller_context, target.name
         if name in PUBLIC:
             self._task = None
             return b"default"
         key = _bearer(headers) or headers.get(_KEY_HEADER, "").strip().encode("latin-1")
         if self._is_socket and not key:
             key = query.get("token", "").encode()
-        _raise(visit.present(key) if key else None)
-        _raise(visit.refuse(ANY_KEY, None, name))
-        namespace = namespace_of(headers, query, visit.home)
+        _raise(caller_context.present(key) if key else None)
+        _raise(caller_context.refuse(ANY_KEY, None, name))
+        namespace = namespace_of(headers, query, caller_context.home)
         right = ANY_KEY if target.route is None else RIGHTS.get(name)
         is_wide = right is None or name in OF_CLUSTER
         self._need = (ADMIN if right is None else right, None if is_wide else namespace, name)
-        _raise(visit.refuse(*self._need))
+        _raise(caller_context.refuse(*self._need))
         return namespace
 
     def review(self) -> None:
-        """Ends a waiting call that would not be let in now, although no key was withdrawn: the node
-        has learnt that it lacks newer keys, or an unknown key has become one with fewer rights."""
-        if self._need is None or self.ending is not None or self.visit.changes_keys:
+        """Ends a waiting call that would not be let in now, although no key was revoked: the node
+        has learnt that it lacks newer keys, or an unknown key has become one with fewer
+        permissions."""
+        if self._need is None or self.ending is not None or self.caller_context.changes_keys:
             return
-        denial = self.visit.refuse(*self._need)
+        denial = self.caller_context.refuse(*self._need)
         if denial is not None and denial.code == "unavailable" and self._need[0] > READ:
             denial = Denial(
                 "deadline_exceeded", f"{denial.message}; the call may have taken effect"
@@ -70,7 +71,7 @@ class Admission:
 
     def leave(self) -> None:
         self._task = None
-        self.visit.leave()
+        self.caller_context.leave()
 
     def _end(self, denial: Denial = _WITHDRAWN) -> None:
         if self._task is not None and self.ending is None:
@@ -80,8 +81,8 @@ class Admission:
 
 @contextmanager
 def auditing(call: Call, action: str, namespace: bytes, name: str) -> Iterator[None]:
-    """Records a deed in the audit, unless it is refused. One that is cancelled, or gets no answer,
-    may have taken effect."""
+    """Records a deed in the audit, unless it is refused. One that is cancelled, or gets no
+    response, may have taken effect."""
     is_refused = False
     try:
         yield
@@ -89,8 +90,8 @@ def auditing(call: Call, action: str, namespace: bytes, name: str) -> Iterator[N
         is_refused = True
         raise
     finally:
-        if not is_refused and call.visit is not None:
-            call.visit.audit(action, namespace, name[:_NAME_MAX].encode(errors="replace"))
+        if not is_refused and call.caller_context is not None:
+            call.caller_context.audit(action, namespace, name[:_NAME_MAX].encode(errors="replace"))
 
 
 def audited(route: Route, name: str) -> Route:

@@ -22,7 +22,7 @@ BODY_S = 60
 IDLE_S = 120
 """Longer than the 90 s of the SDKs' pools, so the client is the one that closes."""
 STALL_S = 30
-"""A client that reads nothing of its answers for so long is disconnected."""
+"""A client that reads nothing of its responses for so long is disconnected."""
 _FRAMING_BYTES_MAX = 1 << 20
 """Of the chunk sizes and trailers of a body."""
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -33,7 +33,7 @@ _logger.setLevel(logging.ERROR)  # Below that, uvicorn logs what clients do.
 
 
 class WholeResponse:
-    """The transport of one answer, which writes a head together with its body.
+    """The transport of one response, which writes a head together with its body.
 
     uvicorn writes them apart. If the engine dies in between, the Python SDK takes the missing body
     for an empty one, and returns None in place of an error.
@@ -83,7 +83,7 @@ class HttpConnection(HttpToolsProtocol):
         self._other_bytes = 0
         """Received for this request, and not of its body."""
         self._objection: ApiError | None = None
-        """Why reading has stopped. It is sent after the answers to earlier requests."""
+        """Why reading has stopped. It is sent after the responses to earlier requests."""
         self._is_lost = False
         self._http_2 = http_2
         self._opening: bytes | None = b""
@@ -248,7 +248,7 @@ class HttpConnection(HttpToolsProtocol):
             self._end(b"" if is_in_body and self.cycle.response_started else _last_answer(error))
 
     def _end(self, last: bytes) -> None:
-        """The client closes. If we did while it still sends, it might not get the answer."""
+        """The client closes. If we did while it still sends, it might not get the response."""
         if not self._is_lost and not self.transport.is_closing():
             self._looks = 0
             self._abandon()

@@ -1,4 +1,4 @@
-"""One request and its answer: runs a handler in the way of its kind of route."""
+"""One request and its response: runs a handler in the way of its kind of route."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
@@ -40,7 +40,7 @@ _GOING_AWAY, _FORBIDDEN, _FAILED = 1001, 1008, 1011
 
 
 class Exchange:
-    """`common` are the headers of every answer."""
+    """`common` are the headers of every response."""
 
     __slots__ = (
         "_is_http_2",
@@ -132,7 +132,8 @@ class Exchange:
     async def unary(self, route: Rpc, call: Call, data: bytes) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.UNARY)
         reply = await self._in_time(route.handle, call, codec.decode(data))
-        # A long list takes seconds to encode, in which no other call and no heartbeat would go on.
+        # A long list takes seconds to encode, in which no other call and no heartbeat would
+        # continue.
         is_long = any(type(each) is list and len(each) > _ITEMS_INLINE for each in reply.values())
         body = await asyncio.to_thread(codec.encode, reply) if is_long else codec.encode(reply)
         await self.answer(200, [(b"content-type", codec.content_type.encode())], body)

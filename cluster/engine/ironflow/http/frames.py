@@ -64,5 +64,5 @@ class FrameCounter:
 
 
 def go_away(last_stream: int) -> bytes:
-    """After a GOAWAY of its own `h2` sends nothing, so calls under way could not finish."""
+    """After a GOAWAY of its own `h2` sends nothing, so calls in progress could not finish."""
     return struct.pack(">xHBxIII", 8, _GO_AWAY, 0, last_stream, 0)

@@ -61,7 +61,7 @@ class _Stream:
         self.has_answer_ended = False
         self.sent = asyncio.Event()
         self.looks = 0
-        """Since the request began, and then since the client last took some of the answer."""
+        """Since the request began, and then since the client last took some of the response."""
 
 
 class Http2Connection(asyncio.Protocol):
@@ -139,7 +139,7 @@ class Http2Connection(asyncio.Protocol):
         self._write()
 
     def shutdown(self) -> None:
-        """Calls under way may finish, and the connection closes after the last."""
+        """Calls in progress may finish, and the connection closes after the last."""
         if not self._is_leaving and not self._is_lost:
             self._flush()
             self._is_leaving = True
@@ -257,7 +257,7 @@ class Http2Connection(asyncio.Protocol):
         self._writers[stream.number] = stream
 
     def _write(self) -> None:
-        """One frame of each stream in turn, while the windows and the socket have room."""
+        """One frame of each stream in turn, while the windows and the socket have capacity."""
         has_written = True
         while has_written and not self.transport.is_closing():
             has_written = False

@@ -119,7 +119,7 @@ def _is_batched(call: Call, request: Message) -> bool:
 
 
 def _is_out(stored: StoredProjection, now_ms: int) -> bool:
-    """Whether an answer is awaited; also one from before a rebuild, which could otherwise pass for
+    """Whether a response is awaited; also one from before a rebuild, which could otherwise pass for
     that of the next batch."""
     out = _handout_of(stored)
     return now_ms < out.due_ms or (out.life != stored.progress.life and now_ms < out.late_ms)
@@ -157,7 +157,7 @@ async def _next(
 def _batch_of(
     feed: Feed, records: Iterable[StreamRecord], limit: int, is_managed: bool
 ) -> list[Item]:
-    """The first events. A poll has room for one state, so they end where the key changes."""
+    """The first events. A poll has capacity for one state, so they end where the key changes."""
     items: list[Item] = []
     for record in records:
         for item in feed.items((record,)):

@@ -34,7 +34,7 @@ def core_of(call: Call) -> Projections:
 def sweep(call: Call, core: Projections) -> None:
     async def work() -> None:
         async with call.site.part(SharedState).lock((core.gateway.namespace, "former states")):
-            with suppress(FloError):  # The next sweep goes on.
+            with suppress(FloError):  # The next sweep continues.
                 await core.sweep()
 
     call.site.spawn(work())
@@ -167,7 +167,7 @@ async def resume(call: Call, request: Message) -> Message:
 
 
 async def delete(call: Call, request: Message) -> Message:
-    """It may be repeated, as the SDK does after a lost answer."""
+    """It may be repeated, as the SDK does after a lost response."""
     core, name = core_of(call), request.get("name", "")
     await core.delete(name)
     await call.site.part(Stores).forget(call.gateway, name)

@@ -36,7 +36,7 @@ async def catchup_batch(call: Call, request: Message) -> Message:
         except (ApiError, NotFoundError, ValidationError) as error:
             return {"error": str(error)}
 
-    # They share the deadline, and a projection goes on while another is waited for.
+    # They share the deadline, and a projection continues while another is waited for.
     return {"results": [await result_of(each) for each in items]}
 
 

@@ -34,8 +34,8 @@ _READ_MS = 5000
 
 def check_right(call: Call) -> None:
     """Raises ApiError. Reading with a group changes what the other members get."""
-    if call.visit and (
-        denial := call.visit.refuse(WRITE, call.gateway.namespace, "a consumer group")
+    if call.caller_context and (
+        denial := call.caller_context.refuse(WRITE, call.gateway.namespace, "a consumer group")
     ):
         raise ApiError(*denial)
 

@@ -210,7 +210,7 @@ class _Window(AckingSubscriber):
                 reading.cancel()
 
     def _next(self, unsent: deque[Delivery]) -> list[Delivery]:
-        """Those that are due again, and new ones as far as there is room."""
+        """Those that are due again, and new ones as far as there is capacity."""
         now = monotonic()
         due = [each.delivery for each in self.held.values() if each.due <= now]
         found = [each._replace(attempt=each.attempt + 1) for each in due]

@@ -181,8 +181,8 @@ def timeout_ms_of(definition: Message) -> int:
 
 
 def settings_of(definition: Message) -> Settings:
-    """The door counts attempts and computes pauses itself, so the state machine's only end a run
-    that kills its workers."""
+    """The API server counts attempts and computes pauses itself, so the state machine's only end a
+    run that kills its workers."""
     return Settings(
         attempts=definition["retry"]["max_attempts"] + LOSSES_MAX,
         lease_ms=TAKE_LEASE_MS,

@@ -24,7 +24,7 @@ LEASE_MS_MAX = 120_000
 """Four heartbeats of the SDKs' default. A worker does not say how often it sends one."""
 _BEATS_PER_LEASE = 4
 _TAKE_S = 5.0
-"""The longest wait of a take, which goes on when its poll has ended."""
+"""The longest wait of a take, which continues when its poll has ended."""
 _SURPLUS_S = 2.0
 """How long tasks wait for the worker's next poll before other workers may have them."""
 _OUTAGE_PAUSE_S = 0.25

@@ -1,4 +1,5 @@
-"""What the door remembers of a job: in the names that the worker sends back, and in the run's memo.
+"""What the API server remembers of a job: in the names that the worker sends back, and in the run's
+memo.
 
 Nothing stays in the engine, so a report may come through any node, and after any restart.
 """

@@ -61,9 +61,9 @@ def registration(
     metadata = dump({**field(body, "labels", Message()), _SDK: own})
     if len(metadata) > TEXT_BYTES_MAX:
         raise invalid(f"the labels have {len(metadata)} bytes: at most {TEXT_BYTES_MAX}")
-    seats = within("max_concurrent_jobs", field(body, "max_concurrent_jobs", 10), 0, U32_MAX)
+    slots = within("max_concurrent_jobs", field(body, "max_concurrent_jobs", 10), 0, U32_MAX)
     host = field(body, "hostname", "").encode(errors="replace")[:255]
-    return wire.WorkerRegister(gateway.namespace, worker, 0, seats, (*{*served},), metadata, host)
+    return wire.WorkerRegister(gateway.namespace, worker, 0, slots, (*{*served},), metadata, host)
 
 
 async def entry_of(gateway: Gateway, worker: bytes) -> wire.WorkerEntry | None:

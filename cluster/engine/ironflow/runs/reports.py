@@ -1,7 +1,7 @@
 """Stores what a worker or an endpoint reports, exactly once.
 
 Flo numbers the reports of a task, and the SDKs do not. Most jobs report once, so the number is
-first taken to be 1. A report with a used number does nothing: if the answer leaves that open, the
+first taken to be 1. A report with a used number does nothing: if the response leaves that open, the
 memo tells the number, and how many of the steps are stored.
 """
 
@@ -150,7 +150,7 @@ class Writer:
         return memo if memo.task == self.ticket.task else Memo()
 
     async def _send(self, after: Memo, piece: list[NewStep], ending: JobOutcome | None) -> bool:
-        """Returns whether the task goes on."""
+        """Returns whether the task continues."""
         ticket = self.ticket
         ending = ending or JobOutcome(Next.GO_ON, Memo(attempt=ticket.attempt))
         body = RunReport(

@@ -31,7 +31,7 @@ LOOKED_AT_MAX = 200_000
 """Runs that one call may read."""
 OFFSET_MAX = 10_000
 PAGE_BYTES = 16 << 20
-"""Of inputs and outputs. The SDK takes no answer of more than 32 MiB."""
+"""Of inputs and outputs. The SDK takes no response of more than 32 MiB."""
 _AT_ONCE = 16
 _STATES = {
     "running": (RunState.HELD,),
@@ -207,7 +207,7 @@ async def newest(
 
 
 async def _described(gateway: Gateway, found: list[wire.RunSummary]) -> tuple[list[Message], int]:
-    """The first runs, which fit into an answer, and how many of `found` that covers."""
+    """The first runs, which fit into a response, and how many of `found` that covers."""
 
     async def read(run: bytes) -> wire.RunDetails | None:
         with suppress(NotFoundError):

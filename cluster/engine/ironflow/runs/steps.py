@@ -112,7 +112,7 @@ def error_of(step: Step) -> str:
 
 
 def present(steps: Iterable[tuple[int, Step]]) -> dict[bytes, list[int]]:
-    """The numbers of each step's tries, without those that a retry has dropped."""
+    """The numbers of each step's attempts, without those that a retry has dropped."""
     numbers: dict[bytes, list[int]] = {}
     for number, step in steps:
         if step.status not in _GONE and step.kind != StepKind.TRY:
@@ -141,7 +141,7 @@ def id_of(run: str, step: Step) -> str:
 
 
 def with_edits(history: History, tries: list[int]) -> Message:
-    """The message `Step` for the latest try, with what it was before its edits."""
+    """The message `Step` for the latest attempt, with what it was before its edits."""
     number = tries[-1]
     fields = described(format_id(history.summary.run), history.steps[number], tries)
     if edits := history.edits_of.get(number):
@@ -153,7 +153,7 @@ def with_edits(history: History, tries: list[int]) -> Message:
 
 
 def described(run: str, step: Step, tries: list[int]) -> Message:
-    """The message `Step` for the latest try."""
+    """The message `Step` for the latest attempt."""
     step_id, name = id_of(run, step), text_of(step.name)
     kind = _TYPES.get(StepKind(step.kind), "invoke")
     fields: Message = {"id": step_id, "run_id": run, "step_id": step_id, "step_type": kind}

@@ -95,7 +95,7 @@ class Sandbox:
             each.close()
 
     def interrupt(self) -> None:
-        """Ends the statement under way, and all later ones of users."""
+        """Ends the statement in progress, and all later ones of users."""
         with self._lock:
             self.is_interrupted = True
             for each in self._opened:

@@ -77,7 +77,7 @@ class Stores:
         await self._discard(path)
 
     async def query(self, gateway: Gateway, name: str, query: queries.Query) -> Message:
-        """The answer has every event that the log had at the call. Raises SqlError."""
+        """The response has every event that the log had at the call. Raises SqlError."""
         deadline = asyncio.get_running_loop().time() + WAIT_S
         projections = Projections(gateway)
         while True:
@@ -133,7 +133,7 @@ class Stores:
     ) -> AsyncGenerator[Follower]:
         name = stored.definition.name
         path = files.path_of(self._folder, gateway.namespace, name)
-        while not await self._has_room(path):  # noqa: ASYNC110
+        while not await self._has_capacity(path):  # noqa: ASYNC110
             await asyncio.sleep(_ROOM_S)
         if (entry := self._entries.pop(path, None)) is None:
             follower = Follower(gateway, name, path, self._writers)
@@ -146,7 +146,7 @@ class Stores:
         finally:
             entry.calls -= 1
 
-    async def _has_room(self, path: Path) -> bool:
+    async def _has_capacity(self, path: Path) -> bool:
         """Makes room if it can. A file has one user at a time."""
         if (entry := self._entries.get(path)) is not None:
             return not (entry.task.done() or entry.task.cancelling())

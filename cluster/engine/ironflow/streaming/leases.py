@@ -15,11 +15,11 @@ from flo.exceptions import FloError
 TICK_S = 2.0
 LEASE_MS = 15_000
 """Enough for an election, or for a worker to connect again with the SDKs' pause of 5 s."""
-SEATS_MAX = 10_000
+SLOTS_MAX = 10_000
 UNSTORED_BYTES_MAX = 32 << 20
 """Above it the stream is not read, and gets no jobs."""
 _ENDED_MAX = 256
-"""Jobs whose seat is free, and whose report is not stored yet."""
+"""Jobs whose concurrency slot is free, and whose report is not stored yet."""
 _LAPSE_MS = 1
 """Unlike a release, a lease that ends counts: so a job that always breaks its stream fails."""
 _DROPPED = (
@@ -38,7 +38,7 @@ class JobLeases:
     ) -> None:
         self._call = call
         self._feed = feed
-        self._count = min(count, SEATS_MAX)
+        self._count = min(count, SLOTS_MAX)
         self._cancel = cancel
         self._held: dict[str, LeasedJob] = {}
         self._unstored_bytes = 0
@@ -153,8 +153,8 @@ class JobLeases:
                 raise invalid(
                     f"{job_id!r:.80} is not a valid job id: send the id from the job assignment"
                 )
-            if len(self._held) >= 2 * SEATS_MAX:
-                raise invalid(f"a worker runs at most {SEATS_MAX} jobs at once")
+            if len(self._held) >= 2 * SLOTS_MAX:
+                raise invalid(f"a worker runs at most {SLOTS_MAX} jobs at once")
             self._held[job_id] = LeasedJob(self._call.gateway, self._feed, job, is_whole=is_whole)
             self.load += 1
         return self._held[job_id]

@@ -11,7 +11,7 @@ from cluster.engine.ironflow.runs import presence
 from cluster.engine.ironflow.runs.feeds import Feed
 from cluster.engine.ironflow.runs.job_tokens import job_named, ticket_of
 from cluster.engine.ironflow.streaming import conversions as forms
-from cluster.engine.ironflow.streaming import leases as seats
+from cluster.engine.ironflow.streaming import leases as slots
 from flo.exceptions import FloError
 from flo.functions._store.arguments import name_of
 from flo.wire.messages import worker as wire
@@ -21,7 +21,7 @@ from flo.wire.run_terms import TAKE_MAX
 HEARTBEAT_MS = 3_000
 """Python's SDK follows it from its second heartbeat on, and JavaScript's keeps its own."""
 SILENCE_MS_MIN = 30_000
-_SEATS = 10
+_SLOTS = 10
 _POLL_S = 25
 _PAUSE_S = 0.5
 """After a refused job, or an outage."""
@@ -34,7 +34,7 @@ class Session:
     def __init__(self, call: Call, register: Message) -> None:
         """Raises ApiError and ValidationError."""
         worker = name_of("the worker's id", register.get("worker_id", ""))
-        count = register.get("max_concurrent_jobs") or _SEATS
+        count = register.get("max_concurrent_jobs") or _SLOTS
         register = {**register, "max_concurrent_jobs": count}
         self._call = call
         self._who = presence.registration(call.gateway, worker, register, secrets.token_hex(8))
@@ -44,7 +44,7 @@ class Session:
                 " projections: use createWorker"
             )
         self._feed = Feed(call.site, call.gateway, worker)
-        self._seats = seats.JobLeases(call, self._feed, self._who.max_concurrency, self._cancel)
+        self._slots = slots.JobLeases(call, self._feed, self._who.max_concurrency, self._cancel)
         self._outbox = asyncio.Queue[Message | asyncio.Task[None]]()
         """A task in it has ended, and the stream ends with it."""
         self._is_draining = False
@@ -95,9 +95,9 @@ class Session:
             self._silent_ticks = 0
             for kind, message in request.items():
                 self._hear(kind, message)
-            await self._seats.until(lambda: not self._seats.is_behind)
+            await self._slots.until(lambda: not self._slots.is_behind)
         self._drain()
-        await self._seats.until(lambda: not self._seats.is_storing)
+        await self._slots.until(lambda: not self._slots.is_storing)
 
     def _hear(self, kind: str, message: Message) -> None:
         if kind == "register":
@@ -108,7 +108,7 @@ class Session:
         if kind == "heartbeat":
             self._beat(message.get("jobs", []))
             return
-        self._seats.hear(kind, message)
+        self._slots.hear(kind, message)
         if kind == "job_nack":
             self._has_refused = True
             if message.get("reason") == "draining":
@@ -116,10 +116,10 @@ class Session:
 
     def _beat(self, jobs: list[Message]) -> None:
         self._feed.beat()
-        self._seats.compare([each.get("job_id", "") for each in jobs])
-        # JavaScript's SDK names no runs, and warns of this answer.
+        self._slots.compare([each.get("job_id", "") for each in jobs])
+        # JavaScript's SDK names no runs, and warns of this response.
         states = [
-            {**each, "state": "refreshed" if self._seats.is_held(each["job_id"]) else "stale"}
+            {**each, "state": "refreshed" if self._slots.is_held(each["job_id"]) else "stale"}
             for each in jobs
             if each.get("run_id")
         ]
@@ -129,18 +129,18 @@ class Session:
     async def _hand_out(self) -> None:
         while True:
             await self._outbox.join()
-            await self._seats.until(lambda: self._seats.room and not self._is_draining)
+            await self._slots.until(lambda: self._slots.room and not self._is_draining)
             if self._has_refused:
                 self._has_refused = False
                 await asyncio.sleep(_PAUSE_S)
                 continue
             try:
-                await self._offer(await self._feed.poll(min(self._seats.room, TAKE_MAX), _POLL_S))
+                await self._offer(await self._feed.poll(min(self._slots.room, TAKE_MAX), _POLL_S))
             except FloError:
                 await asyncio.sleep(_PAUSE_S)
 
     async def _offer(self, jobs: list[Message]) -> None:
-        room = 0 if self._is_draining else self._seats.room
+        room = 0 if self._is_draining else self._slots.room
         for job in jobs[:room]:
             self._give(job)
         if rest := [found for each in jobs[room:] if (found := job_named(each["job_id"]))]:
@@ -152,29 +152,29 @@ class Session:
                 f"{what} is not a JSON object, so createStreamingWorker of @ironflow/node would "
                 "lose it. Serve the function with createWorker"
             )
-            self._seats.fail(job["job_id"], why, ticket_of(job["job_id"], job["lease_token"]))
+            self._slots.fail(job["job_id"], why, ticket_of(job["job_id"], job["lease_token"]))
             return
-        self._seats.give(job["job_id"])
+        self._slots.give(job["job_id"])
         self._outbox.put_nowait({"job": forms.assignment(job)})
 
     async def _tick(self) -> None:
         """Time counts in ticks, so an engine that stalls blames no worker."""
         while True:
-            await asyncio.sleep(seats.TICK_S)
-            self._silent_ticks = 0 if self._seats.is_behind else self._silent_ticks + 1
+            await asyncio.sleep(slots.TICK_S)
+            self._silent_ticks = 0 if self._slots.is_behind else self._silent_ticks + 1
             most_s = max(SILENCE_MS_MIN, self._feed.lease_ms) / 1000
-            if self._silent_ticks * seats.TICK_S > most_s:
+            if self._silent_ticks * slots.TICK_S > most_s:
                 message = f"the worker has sent no heartbeat for {most_s:g} s: connect again"
                 raise ApiError("deadline_exceeded", message)
-            self._seats.tick()
+            self._slots.tick()
 
     async def _stay_listed(self) -> None:
         gateway, who, is_told = self._call.gateway, self._who, False
         while True:
-            await asyncio.sleep(seats.TICK_S)
+            await asyncio.sleep(slots.TICK_S)
             self._call.site.part(presence.WorkerTimeouts).watch(self._call)
             with suppress(FloError):
-                entry, load = await presence.entry_of(gateway, who.worker), self._seats.load
+                entry, load = await presence.entry_of(gateway, who.worker), self._slots.load
                 if entry is None:  # An earlier stream of this worker has ended late.
                     await presence.ask(gateway, who)
                     continue

@@ -99,24 +99,24 @@ def draw(fields: Fields, count: int) -> list[tuple[bytes, bytes]]:
         return []
     size = min(fields.count, wanted + _SPARE * min(wanted, _RUNS), fields.db.limits.elements)
     fields.db.spend(max(wanted, size), 0)
-    dice = fields.db.dice()
+    rng = fields.db.rng()
     db = fields.db
-    pool = [split(row) for row in db.each(_sample(fields, size, min(wanted, _RUNS), dice))]
+    pool = [split(row) for row in db.each(_sample(fields, size, min(wanted, _RUNS), rng))]
     if count < 0:
-        return [pool[int(dice.random() * size)] for _ in db.each(range(wanted))]
+        return [pool[int(rng.random() * size)] for _ in db.each(range(wanted))]
     for at in db.each(range(wanted)):
-        other = at + int(dice.random() * (size - at))
+        other = at + int(rng.random() * (size - at))
         pool[at], pool[other] = pool[other], pool[at]
     return pool[:wanted]
 
 
-def _sample(fields: Fields, size: int, runs: int, dice: SeededRandom) -> list[bytes]:
+def _sample(fields: Fields, size: int, runs: int, rng: SeededRandom) -> list[bytes]:
     """So many different rows, from runs that begin at random digests."""
     if size == fields.count:
         return [row for _, row in fields.by_digest(b"")]
     rows: dict[bytes, bytes] = {}
     for run in range(1, runs + 1):
-        start, goal = int(dice.random() * 2**48).to_bytes(6, "big"), size * run // runs
+        start, goal = int(rng.random() * 2**48).to_bytes(6, "big"), size * run // runs
         for digest, row in chain(fields.by_digest(start), fields.by_digest(b"")):
             rows[digest] = row
             if len(rows) == goal:

@@ -76,7 +76,7 @@ def _rows(db: Database, prefix: bytes, after: bytes = b"") -> Iterator[tuple[byt
 
 
 def _find(db: Database, options: ScanOptions, after: bytes | None) -> tuple[list[bytes], bytes]:
-    """A page after a full key, and the full key to go on after; with None all keys."""
+    """A page after a full key, and the full key to continue after; with None all keys."""
     pattern = db.pattern(options.glob)
     found: list[bytes] = []
     nbytes = 0
@@ -129,7 +129,7 @@ def _dbsize(db: Database, _words: Words) -> bytes:
 
 def _random(db: Database, _words: Words) -> bytes:
     """Extends a prefix by random bytes that occur after it, until few keys have it."""
-    dice, prefix = db.dice(), b""
+    rng, prefix = db.rng(), b""
     while True:
         sample = list(islice(_rows(db, prefix), _SAMPLE))
         if len(sample) < _SAMPLE:
@@ -137,10 +137,10 @@ def _random(db: Database, _words: Words) -> bytes:
         branches = _branches(db, prefix)
         while len(branches) == 1:
             branches = _branches(db, branches[0])
-        prefix = branches[int(dice.random() * len(branches))] if branches else sample[-1][0]
+        prefix = branches[int(rng.random() * len(branches))] if branches else sample[-1][0]
     keys = [key for key, stored in sample if db.live(stored) is not None]
     if keys:
-        return bulk(keys[int(dice.random() * len(keys))])
+        return bulk(keys[int(rng.random() * len(keys))])
     for key, stored in _rows(db, b""):
         if db.live(stored) is not None:
             return bulk(key)

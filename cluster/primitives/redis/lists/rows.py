@@ -217,7 +217,7 @@ class ListRows(Collection):
         for element in elements:
             nbytes += len(element)
         self.db.spend(len(elements), WRITE_COST * nbytes)
-        self._check_room(side, len(elements))
+        self._check_capacity(side, len(elements))
 
     def push(self, side: int, elements: list[bytes]) -> None:
         """Adds them one after another at this end."""
@@ -398,7 +398,7 @@ class ListRows(Collection):
         while moves < index and 2 * (right - before[-1 - moves]) < (moves + 2) ** 2:
             moves += 1
         if moves == index:
-            self._check_room(LEFT, index + 1)
+            self._check_capacity(LEFT, index + 1)
         step = GAP if moves == index else (right - before[-1 - moves]) // (moves + 2)
         moved = [self._item_at(position) for position in before[index - moves :]]
         elements = [*[item[1] for item in moved], element]
@@ -449,7 +449,7 @@ class ListRows(Collection):
             return True
         return removed > max(kept, _DELETED_MAX) and WRITE_COST * self.nbytes <= limits.read_bytes
 
-    def _check_room(self, side: int, count: int) -> None:
+    def _check_capacity(self, side: int, count: int) -> None:
         if abs(self._ends[side] + _OUTWARDS[side] * count) > POSITION_MAX:
             raise CommandError(_WORN_OUT)
 

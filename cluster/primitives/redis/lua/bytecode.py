@@ -10,8 +10,8 @@ from cluster.primitives.redis.replies import CommandError
 
 NOT_COMPILED: Final = "ERR Error compiling script (new function): "
 _PARAMETERS_MAX: Final = 3
-"""Before `...`. Lua 5.1.5 makes no room on its stack for missing arguments of such a function, and
-has only so many spare slots (CVE-2014-5461)."""
+"""Before `...`. Lua 5.1.5 reserves no space on its stack for missing arguments of such a function,
+and has only so many spare slots (CVE-2014-5461)."""
 _HEADER_BYTES: Final = 12
 _INT: Final = Struct("i")
 _SIZE: Final = Struct("N")

@@ -1,7 +1,7 @@
 """A Lua runtime for scripts. The files `*.lua` are its libraries.
 
 An allocation that fails while Python pushes a value would jump over Python's frames. So Python
-makes no tables, and returns a string only after `_has_room`.
+makes no tables, and returns a string only after `_has_capacity`.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class CompiledScript(NamedTuple):
 
 
 def sandbox() -> Sandbox:
-    """One of this thread in which no script rests."""
+    """One of this thread in which no script yields."""
     boxes: list[Sandbox] = vars(_threads).setdefault("boxes", [])
     if boxes and not (boxes[0].is_busy or boxes[0].is_broken):
         return boxes[0]
@@ -107,7 +107,7 @@ class Sandbox:
         """By SHA. It is a cache for all namespaces, and says nothing about their stores."""
         self._cache_bytes = 0
         self._call: Call | None = None
-        self._dice: Callable[[], SeededRandom] | None = None
+        self._rng: Callable[[], SeededRandom] | None = None
         self._failure: BaseException | None = None
         """What ends the script, and is raised after it."""
         self._memory_start = self._memory_end = 0
@@ -168,7 +168,7 @@ class Sandbox:
         watch: Stopwatch,
         *,
         resp3: bool,
-        dice: Callable[[], SeededRandom],
+        rng: Callable[[], SeededRandom],
     ) -> bytes:
         """Runs a compiled script with its keys and arguments; see `Script.run`."""
         keys, arguments = words
@@ -180,12 +180,12 @@ class Sandbox:
             pushed += given
         else:
             pushed = (*pushed[:3], False, bulks(list(keys)), bulks(list(arguments)))
-        self._call, self._dice = call, dice
+        self._call, self._rng = call, rng
         watch.earn(len(given), nbytes)
         try:
             reply, limit = self._limited(self._run, watch, pushed, nbytes)
         finally:
-            self._call = self._dice = None
+            self._call = self._rng = None
             if not self.is_broken:
                 self._tidy_resting(watch)
         if limit is not None:
@@ -201,7 +201,7 @@ class Sandbox:
         self._memory_end = self._memory_start + self._memory_allowed()
         self._set_max_memory(self._memory_end)
         try:
-            is_ready = not self._is_late() and self._has_room(nbytes)
+            is_ready = not self._is_late() and self._has_capacity(nbytes)
             results = function(*pushed) if is_ready else (None, b"memory")
         except self._lua_error as escaped:
             # A limit was reached just outside the protected call, so the hook may still be set.
@@ -256,7 +256,7 @@ class Sandbox:
             self._failure = _out_of_time(self._watch)
         return is_late
 
-    def _has_room(self, nbytes: int) -> bool:
+    def _has_capacity(self, nbytes: int) -> bool:
         used = self._memory_used()
         # A new string may double the table of all strings, which has under half of their bytes.
         needed = used + used // 2 + nbytes + _SPARE_BYTES
@@ -286,23 +286,23 @@ class Sandbox:
             return float(reply[1:])
         if reply == OK:
             return True
-        if not self._has_room(len(reply)):
+        if not self._has_capacity(len(reply)):
             return None
         if kind == 36:  # a string
             return reply[1] != 45 and reply[reply.index(10) + 1 : -2]
         return reply, True
 
     def _draw_seed(self) -> int:
-        dice = self._dice
-        assert dice is not None, "no script is running"
-        return int(dice().random() * (1 << 32))
+        rng = self._rng
+        assert rng is not None, "no script is running"
+        return int(rng().random() * (1 << 32))
 
     def _sha1hex(self, text: bytes) -> bytes | None:
-        return sha_of(text) if self._has_room(0) else None
+        return sha_of(text) if self._has_capacity(0) else None
 
     def _float_bytes(self, number: object, size: int) -> bytes | None:
         assert isinstance(number, int | float), "expected a number from Lua"
-        if not self._has_room(0):
+        if not self._has_capacity(0):
             return None
         try:
             return struct.pack(">f" if size == 4 else ">d", number)

@@ -62,7 +62,7 @@ class _Execution(Script):
 
     def run(self, call: Call, watch: Stopwatch) -> bytes:
         db = self._db
-        return self._box.run(self._sha, self._words, call, watch, resp3=db.resp3, dice=db.dice)
+        return self._box.run(self._sha, self._words, call, watch, resp3=db.resp3, rng=db.rng)
 
 
 def _declares_writes(text: bytes) -> bool | None:

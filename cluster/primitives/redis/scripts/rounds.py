@@ -48,11 +48,11 @@ def apply_effects(context: Context, command: EffectsCommand) -> Result:
         return running.NOT_YET
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
     db.write_in(context, value_bytes_max, packed)
-    commands = running.decode(packed, db.limits.effects, db.rests) if packed else None
+    commands = running.decode(packed, db.limits.effects, db.yield_points) if packed else None
     outcome: Any = unpack(result)
     if commands is not None:
         # Long work ends its request, so it has the last reply.
-        db.rests.position = max(0, len(outcome[2]) - 1) if len(outcome) > 2 else 0
+        db.yield_points.position = max(0, len(outcome[2]) - 1) if len(outcome) > 2 else 0
         context.effects_run += 1
         for number, words in enumerate(commands):
             db.step(2)
@@ -77,10 +77,10 @@ class ScriptRound:
         self._partition = applied.posts.partition
         self._partition_count = applied.posts.partition_count
         self._context = context = Context(self._partition, self._partition_count)
-        context.rests.rest = self._watch.rest
-        context.rests.meter = self._watch.meter
-        self.rests = context.rests
-        context.txn = Overlay(txn, context.rests)
+        context.yield_points.rest = self._watch.rest
+        context.yield_points.meter = self._watch.meter
+        self.yield_points = context.yield_points
+        context.txn = Overlay(txn, context.yield_points)
         context.stamp_ms = max(stamp_ms, applied.stamp_ms)
         context.level = applied.level
         context.bounds = applied.bounds
@@ -110,9 +110,9 @@ class ScriptRound:
             self._watch, db.limits, self._partition, self._partition_count, self._place
         )
         db.scripting = calls
-        commands = running.decode(packed, db.limits.commands, db.rests)
+        commands = running.decode(packed, db.limits.commands, db.yield_points)
         outcome = self._run(db, calls, commands, watched)
-        encode = pack_large if self.rests.meter.nbytes > LARGE_BYTES else pack
+        encode = pack_large if self.yield_points.meter.nbytes > LARGE_BYTES else pack
         result = encode(outcome)
         effects = encode(calls.effects) if calls.effects else b""
         place = self._place
@@ -165,7 +165,7 @@ class ScriptRound:
         most = db.limits.effects_bytes
         for words in commands:
             effects = len(calls.effects)
-            db.rests.position = len(replies)
+            db.yield_points.position = len(replies)
             reply = running.run(db, words)
             if self._drops_effects(calls, effects):
                 reply = reply_of(self.refusal)

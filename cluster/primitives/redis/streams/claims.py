@@ -168,7 +168,7 @@ def xautoclaim(db: Database, words: Words) -> bytes:
 
 
 def _claim_from(claim: _Claim, named: StreamHandle, group: Group, start: Id, count: int) -> Id:
-    """Returns the id to go on with; 0-0 at the end."""
+    """Returns the id to continue with; 0-0 at the end."""
     looks = min(_LOOKED_PER_CLAIM * count, _LOOKED_MAX)
     for of, entry in entries.scan_pending(named, group, start):
         found = len(claim.replies) + len(claim.gone)

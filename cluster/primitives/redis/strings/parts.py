@@ -65,7 +65,7 @@ class StringParts:
         context = db.writing()
         if rows is None:
             db.spend(0, WRITE_COST * len(self._value))
-            rows = chunks.write(context, None, self._value, db.rests)
+            rows = chunks.write(context, None, self._value, db.yield_points)
         for index, chunk in self._changed.items():
             db.spend_on_chunk(rows.key_of(index))
             rows.put(context, index, chunk, is_new=not self._read[index])

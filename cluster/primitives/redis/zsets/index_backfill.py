@@ -38,7 +38,7 @@ def is_marked(txn: ReadTransaction) -> bool:
 
 
 def sweep(txn: WriteTransaction) -> bool:
-    """Goes on at the mark; returns whether collections may be left."""
+    """Continues at the mark; returns whether collections may be left."""
     mark = txn.get(Table.META, _MARK)
     assert mark is not None, "the indexing of sorted sets has not started"
     start, room = unseal(Table.META, _MARK, mark), ROWS_PER_ENTRY

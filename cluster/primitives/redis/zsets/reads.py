@@ -127,15 +127,15 @@ def _zrandmember(db: Database, words: Words) -> bytes:
 
 def _draw(zset: Zset, count: int) -> list[Entry]:
     """Draws from the members that follow a random digest; a negative `count` allows repeats."""
-    wanted, dice = abs(count), zset.db.dice()
+    wanted, rng = abs(count), zset.db.rng()
     size = zset.count if is_small(zset) else min(zset.count, wanted + _SAMPLE)
     zset.db.spend(max(wanted, size), 0)
-    start = int(dice.random() * 2**48).to_bytes(6, "big")
+    start = int(rng.random() * 2**48).to_bytes(6, "big")
     pool = [entry for _, entry in islice(chain(zset.by_digest(start), zset.by_digest(b"")), size)]
     draws: list[float] = []
     for _ in range(wanted if count < 0 else size):
         zset.db.step()
-        draws.append(dice.random())
+        draws.append(rng.random())
     if count < 0:
         return [pool[int(draw * size)] for draw in draws]
     return [entry for _, entry in sorted(zip(draws, pool, strict=True))[:wanted]]

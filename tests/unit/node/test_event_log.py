@@ -35,7 +35,7 @@ class Observed:
         self.looks = [ReplicaSample(number, 0, 0) for number in range(4)]
         self.findings: list[Finding] = []
         self.topology = Topology(NodeConfig("x", node_id=1, members=MEMBERS), FOUNDING)
-        self.chronicle = EventLogger(
+        self.event_logger = EventLogger(
             topology=self.topology,
             look=lambda: self.looks,
             reports=self.reports,
@@ -62,7 +62,7 @@ class Observed:
         """The lines of the next look."""
         self.caplog.clear()
         self.clock.advance(seconds)
-        self.chronicle.tick()
+        self.event_logger.tick()
         return list(self.caplog.messages)
 
 

@@ -1,9 +1,9 @@
-"""Simulated nodes that exchange nothing but pulses."""
+"""Simulated nodes that exchange nothing but node heartbeats."""
 
 from collections import Counter
 from dataclasses import replace
 
-from cluster.levels import LEVELS, PULSES
+from cluster.levels import LEVELS, NODE_HEARTBEATS
 from tests.simulation.node import RARE_THINGS, WAL
 from tests.simulation.releases import PRESENT
 from tests.simulation.world import World, unpacked
@@ -21,7 +21,9 @@ class Idle:
         self.world = World(1, nodes, replicas=placed, setup=ROOMY, log_bytes_max=1 << 20)
         self.nodes = self.world.nodes
         for node in old:
-            self.nodes[node].release = PRESENT._replace(levels=LEVELS[: PULSES - LEVELS[0].number])
+            self.nodes[node].release = PRESENT._replace(
+                levels=LEVELS[: NODE_HEARTBEATS - LEVELS[0].number]
+            )
         self.sent = Counter()
         self.heal()
         self.run(3)

@@ -17,7 +17,7 @@ from cluster.engine.ironflow.http.connect import frame
 from flo import exceptions
 from flo.wire.messages.access import ADMIN, READ, WRITE
 from flo.wire.status import Ran
-from tests.ironflow.door import PATIENCE_S, SHOP, SUBSCRIBE, SYNC, Door, keys, opened
+from tests.ironflow.server_kit import PATIENCE_S, SHOP, SUBSCRIBE, SYNC, Door, keys, opened
 from tests.support.waiting import until
 
 

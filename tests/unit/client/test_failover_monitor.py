@@ -1,4 +1,4 @@
-"""Calls go on at another node when theirs falls silent, and only then."""
+"""Calls continue at another node when theirs falls silent, and only then."""
 
 import asyncio
 from contextlib import suppress
@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from flo import FloClient, RetryPolicy
-from flo._rpc import failover as _detours
+from flo._rpc import failover as _failover
 from flo._rpc import pool as _pool
 from flo.exceptions import RequestTimeoutError
 from flo.types import DequeueOptions
@@ -21,7 +21,7 @@ from tests.unit.client.fake_queue import MESSAGE
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     """A tenth of the real times, and a pool that gives no node up."""
     for name in ("CHECK_S", "LATE_S", "PING_WAIT_S"):
-        monkeypatch.setattr(_detours, name, getattr(_detours, name) / 10)
+        monkeypatch.setattr(_failover, name, getattr(_failover, name) / 10)
     monkeypatch.setattr(_pool, "_SILENCE_CHECK_S", 1000)
 
 
@@ -53,7 +53,7 @@ async def test_a_write_goes_on_elsewhere_and_runs_once() -> None:
 async def test_a_slow_call_stays_at_a_node_that_answers_pings(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(_detours, "PING_WAIT_S", 5.0)
+    monkeypatch.setattr(_failover, "PING_WAIT_S", 5.0)
     async with FakeCluster(2) as cluster:
         slow, other = led_by_first(cluster)
         async with FloClient(slow.address) as client:
@@ -67,7 +67,7 @@ async def test_a_slow_call_stays_at_a_node_that_answers_pings(
 
 
 async def test_a_distant_node_gets_a_round_trip_more_for_its_ping(monkeypatch) -> None:
-    monkeypatch.setattr(_detours, "ROUND_TRIP_MAX_S", 1000)
+    monkeypatch.setattr(_failover, "ROUND_TRIP_MAX_S", 1000)
     async with FakeCluster(2) as cluster:
         late, other = led_by_first(cluster)
         async with FloClient(late.address) as distant, FloClient(late.address) as near:

@@ -1,4 +1,5 @@
-"""The RESP door without sockets: requests that it makes, and what it says when they are refused."""
+"""The RESP handler without sockets: requests that it makes, and what it says when they are
+refused."""
 
 from random import Random
 
@@ -36,7 +37,7 @@ class Connection:
         self.cluster = SmallCluster(wal_config=WalConfig(segment_bytes=8 << 20))
         config = NodeConfig("unused", partition_count=4, redis_databases={5: "cache"})
         self.caller = AccessGate().enter("resp", Origin("127.0.0.1"))
-        self.door = RespHandler(
+        self.handler = RespHandler(
             Server(config, self.cluster.clock, Random(0)), self.cluster.nodes[1].router, self
         )
         self.room = 1 << 30
@@ -44,15 +45,15 @@ class Connection:
     def address(self, end):
         return "127.0.0.1:9000"
 
-    def has_room(self, nbytes):
+    def has_capacity(self, nbytes):
         return nbytes <= self.room
 
     def __call__(self, *commands, instead=()):
         data, replies = b"".join(bulks(words_of(each)) for each in commands), b""
         instead, self.requests = iter(instead), []
-        self.door.begin_anew()
-        while data or self.door.has_backlog:
-            for item in self.door.receive(data):
+        self.handler.begin_anew()
+        while data or self.handler.has_backlog:
+            for item in self.handler.receive(data):
                 if isinstance(item, DirectReply):
                     replies += item.answer
                 else:

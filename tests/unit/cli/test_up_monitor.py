@@ -58,9 +58,9 @@ async def running(
         for child, node in zip(children, cluster.nodes, strict=True):
             child.port = int(node.address.rpartition(":")[2])
         screen = Recorder()
-        company = LocalClusterMonitor(children, screen, secret)
-        watches = [asyncio.create_task(child.watch(company.news)) for child in children]
-        run = asyncio.create_task(company.run())
+        cluster_monitor = LocalClusterMonitor(children, screen, secret)
+        watches = [asyncio.create_task(child.watch(cluster_monitor.news)) for child in children]
+        run = asyncio.create_task(cluster_monitor.run())
         try:
             yield Running(cluster, children, screen), run
         finally:

@@ -19,7 +19,7 @@ LINE_BYTES_MAX = 1000
 NAMESPACE = b"default"
 
 
-class LineDoor:
+class LineHandler:
     """`set KEY VALUE`, `get KEY`, `keys`, each answered by a line; implements `ProtocolHandler`."""
 
     def __init__(self, limits):
@@ -73,10 +73,10 @@ class LineDoor:
 
 
 async def talk(*sent, limits=None):
-    """The answers to each of these, sent when those before it are answered."""
+    """The responses to each of these, sent when those before it are answered."""
     cluster = SmallCluster(owners=(1,), nodes=(1,), limits=limits)
     answers = []
-    async with small_client(cluster, limits=limits, new_door=LineDoor) as client:
+    async with small_client(cluster, limits=limits, new_handler=LineHandler) as client:
         for lines in sent:
             client.send(lines)
             for _ in lines.splitlines():

@@ -1,4 +1,4 @@
-"""Keys over HTTP and WebSocket: refusals, withdrawal, what a key sees, and the routes of keys."""
+"""Keys over HTTP and WebSocket: refusals, revocation, what a key sees, and the routes of keys."""
 
 import asyncio
 import json
@@ -248,7 +248,7 @@ async def test_keys_are_managed_from_an_open_cluster_on(tmp_path):
         assert "letters" in refused(await http.post("/v1/keys", json=web | {"name": "a b"}), 400)
         refused(await http.get("/v1/kv", headers={"Host": "flo.example"}), 403)
 
-        # The answer comes although the request locks its sender out.
+        # The response comes although the request locks its sender out.
         made = ok(await http.post("/v1/keys", json={"name": "boss", "allow": "admin"}))
         assert (made["required"], made["unconfirmed"]) == (True, [])
         refused(await http.get("/v1/keys"), 401)

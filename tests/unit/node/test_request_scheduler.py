@@ -46,7 +46,7 @@ class Bench:
     def __init__(self) -> None:
         self.now = 1000.0
         self.loop = FakeLoop()
-        self.intake = RequestScheduler(
+        self.scheduler = RequestScheduler(
             cast("asyncio.AbstractEventLoop", self.loop),
             bytes_max=MAX,
             stall_s=STALL_S,
@@ -77,10 +77,10 @@ class FakeSender:
 
     def end_unfinished(self) -> None:
         self.ended = True
-        self.bench.intake.forget(self)
+        self.bench.scheduler.forget(self)
 
     def hold(self, nbytes: int) -> None:
-        if not self.bench.intake.hold(self, nbytes):
+        if not self.bench.scheduler.hold(self, nbytes):
             self.may_read = False
 
 
@@ -89,17 +89,17 @@ class FakeSender:
 
 def test_requests_are_run_at_once_until_the_time_of_a_pass_is_over() -> None:
     bench = Bench()
-    assert bench.intake.begin()
+    assert bench.scheduler.begin()
     bench.now += PASS_S
-    assert not bench.intake.begin()
+    assert not bench.scheduler.begin()
     bench.loop.run_pass()
-    assert bench.intake.begin()
+    assert bench.scheduler.begin()
 
 
 def test_a_pass_ends_in_time_and_the_next_one_goes_on() -> None:
     bench = Bench()
     for name in "abcd":
-        bench.intake.wait(FakeSender(bench, name, 1))
+        bench.scheduler.wait(FakeSender(bench, name, 1))
     bench.loop.run_pass()
     assert bench.ran == ["a", "b"]
     bench.loop.run_pass()
@@ -110,8 +110,8 @@ def test_a_pass_ends_in_time_and_the_next_one_goes_on() -> None:
 
 def test_slow_request_does_not_starve_other_connections() -> None:
     bench = Bench()
-    bench.intake.wait(FakeSender(bench, "slow", 3, takes_s=10 * PASS_S))
-    bench.intake.wait(FakeSender(bench, "other", 1))
+    bench.scheduler.wait(FakeSender(bench, "slow", 3, takes_s=10 * PASS_S))
+    bench.scheduler.wait(FakeSender(bench, "other", 1))
     for _ in range(4):
         bench.loop.run_pass()
     assert bench.ran == ["slow", "other", "slow", "slow"]
@@ -120,19 +120,19 @@ def test_slow_request_does_not_starve_other_connections() -> None:
 def test_new_sender_runs_before_busy_ones() -> None:
     bench = Bench()
     for name in "abc":
-        bench.intake.wait(FakeSender(bench, name, 100))
+        bench.scheduler.wait(FakeSender(bench, name, 100))
     for _ in range(5):
         bench.loop.run_pass()
     bench.ran.clear()
-    bench.intake.wait(FakeSender(bench, "new", 1))
+    bench.scheduler.wait(FakeSender(bench, "new", 1))
     bench.loop.run_pass()
     assert bench.ran[0] == "new"
 
 
 def test_request_queues_behind_waiting_ones() -> None:
     bench = Bench()
-    bench.intake.wait(FakeSender(bench, "a", 2))
-    assert not bench.intake.begin()
+    bench.scheduler.wait(FakeSender(bench, "a", 2))
+    assert not bench.scheduler.begin()
 
 
 # --- memory ---
@@ -152,7 +152,7 @@ def test_small_requests_are_always_read() -> None:
     other = FakeSender(bench, "small", 1)
     other.hold(READ_BYTES)
     assert other.may_read
-    assert bench.intake.held_bytes == 2 * MAX
+    assert bench.scheduler.held_bytes == 2 * MAX
 
 
 def test_beyond_the_budget_only_one_connection_is_read_at_a_time() -> None:
@@ -162,11 +162,11 @@ def test_beyond_the_budget_only_one_connection_is_read_at_a_time() -> None:
     for sender in (first, second, third):
         sender.hold(2 * READ_BYTES)
     assert [each.may_read for each in (first, second, third)] == [True, False, False]
-    bench.intake.forget(first)
+    bench.scheduler.forget(first)
     assert [each.may_read for each in (first, second, third)] == [True, True, False]
-    bench.intake.forget(holder)
+    bench.scheduler.forget(holder)
     assert third.may_read
-    assert bench.intake.held_bytes == 4 * READ_BYTES
+    assert bench.scheduler.held_bytes == 4 * READ_BYTES
 
 
 def test_disconnected_sender_releases_its_bytes() -> None:
@@ -176,8 +176,8 @@ def test_disconnected_sender_releases_its_bytes() -> None:
     first.hold(2 * READ_BYTES)
     second.hold(2 * READ_BYTES)
     for sender in (first, second, holder):
-        bench.intake.forget(sender)
-    assert bench.intake.held_bytes == 0
+        bench.scheduler.forget(sender)
+    assert bench.scheduler.held_bytes == 0
 
 
 def test_stalled_requests_are_ended_while_others_wait() -> None:
@@ -187,7 +187,7 @@ def test_stalled_requests_are_ended_while_others_wait() -> None:
     slow, quick, waits = senders
     for sender in senders:
         sender.hold(2 * READ_BYTES)
-    bench.intake.forget(slow)
+    bench.scheduler.forget(slow)
     slow.hold(READ_BYTES + 1)
     quick.hold(3 * READ_BYTES)
     bench.loop.timers[-1].callback()
@@ -219,7 +219,7 @@ def test_stalled_request_is_kept_while_no_other_waits() -> None:
     first, second = FakeSender(bench, "1", 1), FakeSender(bench, "2", 1)
     first.hold(2 * READ_BYTES)
     second.hold(2 * READ_BYTES)
-    bench.intake.forget(second)
+    bench.scheduler.forget(second)
     bench.loop.timers[0].callback()
     assert len(bench.loop.timers) == 1
     assert not holder.ended

@@ -1,4 +1,4 @@
-"""Pulses between nodes: idle partitions sleep, and a silent leader is replaced soon."""
+"""Node heartbeats between nodes: idle partitions sleep, and a silent leader is replaced soon."""
 
 from random import Random
 
@@ -12,7 +12,7 @@ from cluster.raft.messages import MalformedMessageError
 from cluster.state.commands import encode_entry
 from flo.wire.messages.run import RunTake, ServedFunction, Tasks
 from tests.support.memory_files import Crash
-from tests.unit.node.pulses_kit import STEP_S, Idle
+from tests.unit.node.heartbeats_kit import STEP_S, Idle
 
 
 def test_idle_partitions_sleep_and_send_nothing():
@@ -20,7 +20,7 @@ def test_idle_partitions_sleep_and_send_nothing():
     terms = idle.terms()
     idle.sent.clear()
     idle.run(4)
-    assert {kind for _, _, kind in idle.sent} == {messages.PULSE}
+    assert {kind for _, _, kind in idle.sent} == {messages.NODE_HEARTBEAT}
     assert idle.sleeps()
     assert idle.terms() == terms
 
@@ -59,7 +59,7 @@ def test_a_sleeping_node_notices_that_its_full_disk_has_space_again():
     idle = Idle()
     node = idle.nodes[idle.leaders()[0]]
     node.storage.space_bytes = 0
-    while node.wal.has_room(1 << 20):
+    while node.wal.has_capacity(1 << 20):
         for _ in range(20):
             node.group.propose(encode_entry(0, ()))
         node.turns.request(node.partition)
@@ -105,7 +105,7 @@ def test_a_pause_of_all_nodes_is_nobodys_silence():
     for link in idle.world.links.values():
         link.stalled = True
     idle.run(0.1)
-    assert not any(node.handler.pulses.silent() for node in idle.nodes.values())
+    assert not any(node.handler.node_heartbeats.silent() for node in idle.nodes.values())
     idle.heal()
     idle.run(1)
     assert idle.terms() == terms
@@ -144,11 +144,14 @@ def test_the_next_pulse_omits_a_replica_that_has_stopped_in_its_sleep(delay_s):
     idle = Idle()
     idle.run(delay_s)
     (old,) = idle.leaders()
-    term, pulses = idle.nodes[old].group.term, idle.nodes[old % 3 + 1].handler.pulses
+    term, node_heartbeats = (
+        idle.nodes[old].group.term,
+        idle.nodes[old % 3 + 1].handler.node_heartbeats,
+    )
     idle.nodes[old].partition.retire("stopped")
     idle.world.check = lambda: None
     idle.run(0.12)
-    assert not pulses.vouches(old, 0, term)
+    assert not node_heartbeats.vouches(old, 0, term)
 
 
 def test_a_leader_whose_followers_have_stopped_resigns_after_a_read():
@@ -170,7 +173,7 @@ def test_an_earlier_release_gets_heartbeats_and_no_pulses():
     terms = idle.terms()
     idle.sent.clear()
     idle.run(3)
-    assert not idle.sent[1, 3, messages.PULSE]
+    assert not idle.sent[1, 3, messages.NODE_HEARTBEAT]
     assert idle.sent[1, 3, messages.APPEND] > 20
     assert not idle.sent[1, 2, messages.APPEND]
     assert idle.terms() == terms
@@ -206,8 +209,8 @@ def test_after_any_faults_all_agree_on_their_leaders_and_sleep(seed):
 
 @pytest.mark.parametrize("fields", [[1], [1, None], [1, -1], ["a", 1], [1, True]])
 def test_a_malformed_pulse_is_refused(fields):
-    pulses = NodeHeartbeats()
-    pulses.connected(2)
+    node_heartbeats = NodeHeartbeats()
+    node_heartbeats.connected(2)
     with pytest.raises(MalformedMessageError):
-        pulses.receive(2, [messages.PULSE, *fields])
-    assert not pulses.is_alive(2)
+        node_heartbeats.receive(2, [messages.NODE_HEARTBEAT, *fields])
+    assert not node_heartbeats.is_alive(2)

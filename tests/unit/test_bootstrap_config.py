@@ -1,4 +1,4 @@
-"""The founding configuration and the data directory: what survives, and what is refused."""
+"""The bootstrap configuration and the data directory: what survives, and what is refused."""
 
 import errno
 import json
@@ -329,7 +329,7 @@ def test_files_are_synced_before_and_directories_after_the_rename(tmp_path: Path
     ]
 
 
-# The right to vote
+# The permission to vote
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ def looks(cluster: SmallCluster, ticks: int) -> int:
         for node in cluster.nodes.values():
             node.parts.tick()
         cluster.settle()
-        count += not cluster.nodes[1].parts.lull.spares_tick
+        count += not cluster.nodes[1].parts.idle_detector.spares_tick
     return count
 
 
@@ -30,11 +30,11 @@ def test_an_idle_node_looks_once_a_second_until_its_next_turn() -> None:
 
 def test_no_lull_begins_while_a_job_waits() -> None:
     clock = ManualClock()
-    lull = IdleDetector(clock)
+    idle_detector = IdleDetector(clock)
     for _ in range(4 * int(BEGINS_AFTER_S)):
         clock.advance(0.5)
-        lull.tick(0, has_work=True)
-        assert not lull.spares_tick
+        idle_detector.tick(0, has_work=True)
+        assert not idle_detector.spares_tick
 
 
 def test_known_partitions_are_made_anew_only_after_a_change() -> None:

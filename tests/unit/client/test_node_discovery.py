@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from flo import FloClient, RetryPolicy
-from flo._rpc import discovery as _roster
+from flo._rpc import discovery as _discovery
 from flo.types import DequeueOptions
 from flo.wire.connection import Request
 from flo.wire.messages import core as wire
@@ -21,8 +21,8 @@ WAITING = DequeueOptions(block_ms=60_000)
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_roster, "CHECK_S", 0.005)
-    monkeypatch.setattr(_roster, "REFRESH_INTERVAL_S", 0.01)
+    monkeypatch.setattr(_discovery, "CHECK_S", 0.005)
+    monkeypatch.setattr(_discovery, "REFRESH_INTERVAL_S", 0.01)
 
 
 def on(kind: type, action: Action) -> Callable[[Request], Action]:
@@ -77,7 +77,7 @@ async def test_a_blocked_call_leaves_a_draining_node() -> None:
         first, other = cluster.nodes
         cluster.lead(first.address)
         first.script = on(QueueDequeue, Park())
-        answers = [MESSAGE._replace(messages=()), MESSAGE]  # The first try has taken nothing.
+        answers = [MESSAGE._replace(messages=()), MESSAGE]  # The first attempt has taken nothing.
         other.script = lambda each: answers.pop(0) if type(each.body) is QueueDequeue else None
         async with FloClient(first.address) as client:
             taking = asyncio.create_task(client.queue.dequeue("jobs", 1, WAITING))
@@ -111,7 +111,7 @@ async def test_a_write_under_way_and_a_last_attempt_stay(blocks: bool) -> None:
 async def test_an_unused_client_outlives_all_nodes_that_it_was_given(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(_roster, "IDLE_INTERVAL_S", 0.02)
+    monkeypatch.setattr(_discovery, "IDLE_INTERVAL_S", 0.02)
     async with FakeCluster(3) as cluster:
         given, removed, new = cluster.nodes
         cluster.lead(given.address)
@@ -136,7 +136,7 @@ async def test_an_unused_client_asks_rarely() -> None:
         node = cluster.nodes[0]
         await asked_again(node, 1)
         for _ in range(60):
-            await asyncio.sleep(_roster.CHECK_S)
+            await asyncio.sleep(_discovery.CHECK_S)
         # Opening the client counts as a use.
         assert len(node.of_type(NodeListRequest)) <= 4
 
