@@ -37,6 +37,7 @@ from cluster.storage.start_check import check_pages
 from cluster.storage.trust import IntegrityMarkers, needs_full_check, outside_lmdb, set_full_check
 from cluster.util.address_space import MORE_ADDRESS_SPACE, map_bytes_for
 from cluster.util.read_ahead import ReadAhead
+from cluster.util.system_memory import trim_heap
 from flo._util.system import IS_LINUX
 
 if TYPE_CHECKING:
@@ -272,6 +273,7 @@ class LmdbStore:
             except (lmdb.Error, OSError, CorruptState) as error:
                 raise DiskFailed(self._file, "reopened", error) from error
         self.read_ahead.note_new_map()
+        trim_heap()
         return True
 
     @contextmanager

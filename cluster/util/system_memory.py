@@ -1,5 +1,6 @@
 """The memory that this process may have, and what it has."""
 
+import ctypes
 import mmap
 import os
 from contextlib import suppress
@@ -29,3 +30,9 @@ def anonymous_bytes() -> int:
         _, resident, of_files = Path("/proc/self/statm").read_text().split()[:3]
         return (int(resident) - int(of_files)) * mmap.PAGESIZE
     return 0
+
+
+def trim_heap() -> None:
+    """Returns the free memory of glibc's heap to the system: Python's objects cannot reuse it."""
+    with suppress(AttributeError, OSError):
+        ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
