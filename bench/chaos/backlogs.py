@@ -60,6 +60,15 @@ class Backlog(ABC):
                 refusals = 0 if await self._add_next(producer) else refusals + 1
 
         async def fills() -> bool:
+            """On a slow machine producers also stop at timeouts, so it goes on while they add."""
+            while True:
+                before = len(self.accepted)
+                if await produce_all():
+                    return True
+                if len(self.accepted) == before:
+                    return False
+
+        async def produce_all() -> bool:
             async with self._reach.client(_ADD_MS) as producer:
                 await asyncio.gather(*[produce(producer) for _ in range(_PRODUCERS)])
             return bool(self._refused) and await is_full()
