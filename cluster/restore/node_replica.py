@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from cluster.backup.quarantine import read_mark
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
 from cluster.raft.configuration import FOUNDING, ReplicaId, decode_configuration
@@ -71,6 +72,10 @@ class NodeReplica:
     def _first_state(self, states: States) -> Replica:
         """The node's own state is the last choice: it has no digest, and in a snapshot of a volume
         it may be torn although it has the present boot id, unless it has a checkpoint."""
+        if read_mark(self.node.path, self.number) is not None:  # Its snapshot may be as wrong.
+            if self.base:
+                raise BackupError(f"{self.node.path} has a state that differs from the majority's")
+            return states.add(self.number)
         lack = f"{self.node.path} lacks the snapshot of entry {self.base:,} or a later one"
         too_late = f"{self.node.path} has no state from before entry {self.end + 1}"
         if self._snapshot is not None and self._snapshot[0] > self.end:

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cluster.backup.quarantine import mark
 from cluster.control.data_directory import read_founding
 from cluster.control.topology import CONTROL
 from cluster.primitives.runs.layouts import DELIVER
@@ -256,6 +257,12 @@ async def test_snapshot_and_state_stand_in_for_each_other(tmp_path):
     assert not (tmp_path / "no").exists()
     report = flo_json("restore", source, source.with_name("node-2"), "--data-dir", tmp_path / "two")
     assert sources_in(report)[1] == 2
+
+    mark(source, 0, (2, 3))
+    assert "differs from the majority" in refusal(source, "--data-dir", tmp_path / "no")
+    both = [source, source.with_name("node-2")]
+    async with restored(both, tmp_path / "agreed", secret=None) as nodes:
+        await check_written(SimpleNamespace(endpoints=nodes.endpoint()), 900)
 
 
 async def test_a_state_with_a_damaged_row_is_passed_over(tmp_path):
