@@ -9,8 +9,8 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: no node that answers is connected to it"
-          description: "Run `flo doctor`. To do: start the node; its log ends with the reason."
+          summary: "{{ $labels.job }}: a node is not connected to any reachable node"
+          description: "Run `flo doctor`. To do: start the node; its log shows why it stopped."
       - alert: FloNotConnected
         expr: max by (job, code) (flo_findings{code="not_connected"}) > 0
         for: 5m
@@ -18,8 +18,8 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: two nodes run without a connection"
-          description: "Run `flo doctor`. To do: compare their addresses and cluster secrets."
+          summary: "{{ $labels.job }}: two running nodes are not connected to each other"
+          description: "Run `flo doctor`. To do: compare the nodes' addresses and cluster secrets."
       - alert: FloNoLeader
         expr: min by (job, code) (flo_findings{code="no_leader"}) > 0
         for: 1m
@@ -28,7 +28,7 @@ groups:
           page: "true"
         annotations:
           summary: "{{ $labels.job }}: a partition has no leader"
-          description: "Run `flo doctor`. To do: start the missing nodes; if they cannot return, make a new cluster with `flo restore`, from a backup or from the data directories that are left."
+          description: "Run `flo doctor`. To do: start the missing nodes; if they are lost permanently, create a new cluster with `flo restore`, from a backup or from the remaining data directories."
       - alert: FloNoControlLeader
         expr: max by (job, code) (flo_findings{code="no_control_leader"}) > 0
         for: 5m
@@ -46,7 +46,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a replica stopped because of damage, or at an entry that it cannot apply"
-          description: "Run `flo doctor`. To do: `flo doctor` names the cause, and what helps."
+          description: "Run `flo doctor`. To do: `flo doctor` shows the cause and the repair steps."
       - alert: FloDataDamaged
         expr: max by (job, code) (flo_findings{code="data_damaged"}) > 0
         for: 5m
@@ -54,7 +54,7 @@ groups:
           severity: critical
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a partition has damaged rows and no intact copy, and serves only its other rows"
+          summary: "{{ $labels.job }}: a partition has damaged rows and no intact copy, and serves only its undamaged rows"
           description: "Run `flo doctor`. To do: restore a backup, or stop the nodes and save all readable data with `flo restore DIR... --salvage --data-dir NEW`."
       - alert: FloDiskFull
         expr: max by (job, code) (flo_findings{code="disk_full"}) > 0
@@ -63,7 +63,7 @@ groups:
           severity: critical
           page: "true"
         annotations:
-          summary: "{{ $labels.job }}: a disk is at its reserve, or has no space for the state or the log"
+          summary: "{{ $labels.job }}: a disk has only its reserved space left, or no space for the state or the log"
           description: "Run `flo doctor`. To do: consume or delete data, or free space; the node then resumes automatically."
       - alert: FloMapFull
         expr: max by (job, code) (flo_findings{code="map_full"}) > 0
@@ -72,7 +72,7 @@ groups:
           severity: critical
           page: "true"
         annotations:
-          summary: "{{ $labels.job }}: a state has outgrown its memory map"
+          summary: "{{ $labels.job }}: a partition's state has outgrown its memory map"
           description: "Run `flo doctor`. To do: restart the node, if possible with a higher limit on its address space."
       - alert: FloReplicasDiffer
         expr: max by (job, code) (flo_findings{code="replicas_differ"}) > 0
@@ -81,7 +81,7 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a comparison found replicas that differ or are damaged, and could replace none"
+          summary: "{{ $labels.job }}: a replica comparison found replicas that differ or are damaged, and could not repair them"
           description: "Run `flo doctor`. To do: start all nodes with the same release, and run `flo cluster verify`."
       - alert: FloNotAccepted
         expr: max by (job, code) (flo_findings{code="not_accepted"}) > 0
@@ -90,8 +90,8 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: the others do not know a data directory"
-          description: "Run `flo doctor`. To do: start the node with its former data directory, or on an empty one."
+          summary: "{{ $labels.job }}: a node's data directory is not recognized by the other nodes"
+          description: "Run `flo doctor`. To do: start the node with its previous data directory, or with an empty one."
       - alert: FloNodeDuplicated
         expr: max by (job, code) (flo_findings{code="node_duplicated"}) > 0
         for: 5m
@@ -99,8 +99,8 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: two running nodes have the same directory identity"
-          description: "Run `flo doctor`. To do: stop the node that runs on a copy; a new node needs an empty data directory."
+          summary: "{{ $labels.job }}: two nodes are running on copies of the same data directory"
+          description: "Run `flo doctor`. To do: stop the node that runs on the copied directory; a new node needs an empty data directory."
       - alert: FloNoSpareVoter
         expr: max by (job, code) (flo_findings{code="no_spare_voter"}) > 0
         for: 5m
@@ -109,7 +109,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: another failure would stop a partition"
-          description: "Run `flo doctor`. To do: start the missing node, or add a node and run `flo cluster remove`; stop no other until then."
+          description: "Run `flo doctor`. To do: start the missing node, or add a node and run `flo cluster remove`; stop no other node until then."
       - alert: FloReplicaLearning
         expr: max by (job, code) (flo_findings{code="replica_learning"}) > 0
         for: 5m
@@ -117,8 +117,8 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a replica is copied after a lost disk"
-          description: "Run `flo doctor`. To do: keep the other nodes running until it has caught up."
+          summary: "{{ $labels.job }}: a replica is being rebuilt from other nodes after its disk was lost"
+          description: "Run `flo doctor`. To do: keep the other nodes running until the repaired node has caught up."
       - alert: FloUpgradeAwaited
         expr: max by (job, code) (flo_findings{code="upgrade_awaited"}) > 0
         for: 5m
@@ -126,7 +126,7 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a new replica cannot vote before a held or incomplete upgrade has ended"
+          summary: "{{ $labels.job }}: a new replica cannot vote until a held or incomplete upgrade is finished"
           description: "Run `flo doctor`. To do: start the newest release on all nodes, and run `flo cluster upgrade --now`."
       - alert: FloReplicaBehind
         expr: max by (job, code) (flo_findings{code="replica_behind"}) > 0
@@ -136,7 +136,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a replica lacks over 10000 entries, or has not caught up for a minute"
-          description: "Run `flo doctor`. To do: if it does not catch up, check its disk and network."
+          description: "Run `flo doctor`. To do: if the replica does not catch up, check its node's disk and network."
       - alert: FloCopyStalled
         expr: max by (job, code) (flo_findings{code="copy_stalled"}) > 0
         for: 5m
@@ -144,7 +144,7 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a copy has got no further for a minute, or its node is away"
+          summary: "{{ $labels.job }}: a replica transfer has made no progress for a minute, or its target node is unreachable"
           description: "Run `flo doctor`. To do: start the node; free space for a snapshot on both nodes, and check the network between them."
       - alert: FloCopyRestarting
         expr: max by (job, code) (flo_findings{code="copy_restarting"}) > 0
@@ -153,8 +153,8 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a replica has begun three copies without catching up"
-          description: "Run `flo doctor`. To do: the logs of both nodes say why; if the replica is too slow, let clients write less, or raise log_bytes_max."
+          summary: "{{ $labels.job }}: a replica has started three snapshot transfers without catching up"
+          description: "Run `flo doctor`. To do: the logs of both nodes say why; if the replica is too slow, reduce the write rate, or raise log_bytes_max."
       - alert: FloZoneShared
         expr: max by (job, code) (flo_findings{code="zone_shared"}) > 0
         for: 5m
@@ -172,7 +172,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: the loss of one zone would cost a partition its majority"
-          description: "Run `flo doctor`. To do: use three zones with equally many nodes, and three or five replicas."
+          description: "Run `flo doctor`. To do: use three zones with the same number of nodes, and three or five replicas."
       - alert: FloMachineNeeded
         expr: max by (job, code) (flo_findings{code="machine_needed"}) > 0
         for: 5m
@@ -189,8 +189,8 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a partition keeps refusing work"
-          description: "Run `flo doctor`. To do: let clients send less at a time, or spread the work over more names."
+          summary: "{{ $labels.job }}: a partition is overloaded and keeps refusing requests"
+          description: "Run `flo doctor`. To do: reduce the clients' concurrency, or spread the load over more keys, queues or streams."
       - alert: FloEngineFailing
         expr: max by (job, code) (flo_findings{code="engine_failing"}) > 0
         for: 5m
@@ -198,8 +198,8 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node's engine has failed three times without a minute of work in between"
-          description: "Run `flo doctor`. To do: the node's log says why; cancel a run that brings it down with `flo run cancel`."
+          summary: "{{ $labels.job }}: a node's engine process has failed three times in a row, each time within a minute"
+          description: "Run `flo doctor`. To do: the node's log says why; if a run crashes the engine, cancel it with `flo run cancel`."
       - alert: FloDiskFilling
         expr: max by (job, code) (flo_findings{code="disk_filling"}) > 0
         for: 5m
@@ -207,7 +207,7 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a disk is full within 24 hours at the current rate"
+          summary: "{{ $labels.job }}: a disk will be full within 24 hours at the current rate"
           description: "Run `flo doctor`. To do: free space, or enlarge the disk."
       - alert: FloSlowSyncs
         expr: max by (job, code) (flo_findings{code="slow_syncs"}) > 0
@@ -217,7 +217,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: over 1 % of a node's syncs have taken more than 100 ms for three minutes"
-          description: "Run `flo doctor`. To do: stop what else writes to the disk, or use a faster one."
+          description: "Run `flo doctor`. To do: stop other processes that write to the disk, or use a faster disk."
       - alert: FloNoBootId
         expr: max by (job, code) (flo_findings{code="no_boot_id"}) > 0
         for: 5m
@@ -225,7 +225,7 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a state was rebuilt since the boot id cannot be read"
+          summary: "{{ $labels.job }}: a node rebuilt its state after a crash, because the kernel's boot id cannot be read"
           description: "Run `flo doctor`. To do: let the node read /proc/sys/kernel/random/boot_id, and restart it."
       - alert: FloClocksDiffer
         expr: max by (job, code) (flo_findings{code="clocks_differ"}) > 0
@@ -270,8 +270,8 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node serves other machines without a key"
-          description: "Run `flo doctor`. To do: make a key with `flo key create`, and narrow trusted_networks; if the network is private, start with `flo node --open`."
+          summary: "{{ $labels.job }}: a node accepts clients from other machines without an API key"
+          description: "Run `flo doctor`. To do: create an API key with `flo key create`, and narrow trusted_networks; if the network is private, start with `flo node --open`."
       - alert: FloKeysInClear
         expr: max by (job, code) (flo_findings{code="keys_in_clear"}) > 0
         for: 5m
@@ -279,8 +279,8 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node requires keys, and has no TLS"
-          description: "Run `flo doctor`. To do: name a certificate and its key in [tls], and let clients connect over TLS."
+          summary: "{{ $labels.job }}: a node requires API keys, but has no TLS"
+          description: "Run `flo doctor`. To do: configure a certificate and its key in [tls], and connect clients over TLS."
       - alert: FloKeysBehind
         expr: max by (job, code) (flo_findings{code="keys_behind"}) > 0
         for: 5m
@@ -298,7 +298,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a node's certificate has expired"
-          description: "Run `flo doctor`. To do: replace the files of [tls]; no restart is needed."
+          description: "Run `flo doctor`. To do: replace the TLS certificate files; no restart is needed."
       - alert: FloCertificateEnding
         expr: max by (job, code) (flo_findings{code="certificate_ending"}) > 0
         for: 5m
@@ -307,7 +307,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a node's certificate expires within 14 days"
-          description: "Run `flo doctor`. To do: replace the files of [tls]; no restart is needed."
+          description: "Run `flo doctor`. To do: replace the TLS certificate files; no restart is needed."
       - alert: FloCertificateUnusable
         expr: max by (job, code) (flo_findings{code="certificate_unusable"}) > 0
         for: 5m
@@ -315,7 +315,7 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node cannot use the changed files of its certificate"
+          summary: "{{ $labels.job }}: a node cannot reload its changed TLS certificate files"
           description: "Run `flo doctor`. To do: correct the file that the finding names, before the node is restarted."
       - alert: FloClusterFrozen
         expr: max by (job, code) (flo_findings{code="cluster_frozen"}) > 0
@@ -333,8 +333,8 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a disk is filling or full: the three largest namespaces, queues and streams"
-          description: "Run `flo doctor`. To do: consume, trim or delete what `flo doctor` names; `flo namespace usage` shows sizes."
+          summary: "{{ $labels.job }}: a disk is filling or full; the finding lists the three largest namespaces, queues and streams"
+          description: "Run `flo doctor`. To do: consume, trim or delete the data that `flo doctor` lists; `flo namespace usage` shows sizes."
       - alert: FloFunctionFailing
         expr: max by (job, code) (flo_findings{code="function_failing"}) > 0
         for: 5m
@@ -370,7 +370,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a consumer group has dead letters"
-          description: "Run `flo doctor`. To do: `flo stream group dlq list STREAM GROUP -n NAMESPACE` lists them; fix the cause, then run `flo stream group dlq requeue STREAM GROUP --all -n NAMESPACE`, or forget them with `flo stream group dlq purge STREAM GROUP -n NAMESPACE`."
+          description: "Run `flo doctor`. To do: `flo stream group dlq list STREAM GROUP -n NAMESPACE` lists them; fix the cause, then run `flo stream group dlq requeue STREAM GROUP --all -n NAMESPACE`, or discard them with `flo stream group dlq purge STREAM GROUP -n NAMESPACE`."
       - alert: FloProjectionStopped
         expr: max by (job, code) (flo_findings{code="projection_stopped"}) > 0
         for: 5m
@@ -379,7 +379,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a projection fails at an event, or has had no worker for a minute"
-          description: "Run `flo doctor`. To do: `flo projection ls -n NAMESPACE` shows what stops it; start a worker whose code can apply its next event, or remove it with `flo projection delete PROJECTION -n NAMESPACE`."
+          description: "Run `flo doctor`. To do: `flo projection ls -n NAMESPACE` shows why the projection stopped; start a worker whose code can apply its next event, or remove it with `flo projection delete PROJECTION -n NAMESPACE`."
       - alert: FloRunsBlocked
         expr: max by (job, code) (flo_findings{code="runs_blocked"}) > 0
         for: 5m
@@ -387,8 +387,8 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: runs wait for code that can replay them"
-          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state delayed` shows the reasons; deploy code that can replay the runs, or cancel them."
+          summary: "{{ $labels.job }}: runs are blocked until a worker has code that can replay their history"
+          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state blocked` shows the reasons; deploy code that can replay the runs, or cancel them."
       - alert: FloFunctionUnserved
         expr: max by (job, code) (flo_findings{code="function_unserved"}) > 0
         for: 5m
@@ -397,7 +397,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: no worker has served a function of an app for a minute"
-          description: "Run `flo doctor`. To do: start a worker that has the function; if its code is gone, `flo action delete NAME` removes it with its trigger and schedule."
+          description: "Run `flo doctor`. To do: start a worker that has the function; if its code is gone, `flo function delete NAME` removes it with its trigger and schedule."
       - alert: FloFunctionNameShared
         expr: max by (job, code) (flo_findings{code="function_name_shared"}) > 0
         for: 5m
@@ -406,7 +406,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: live workers of different apps have a function with the same name"
-          description: "Run `flo doctor`. To do: give one of the functions another name=, or its app another namespace; `flo worker ls` shows the workers."
+          description: "Run `flo doctor`. To do: rename one of the functions with name=, or move its app to another namespace; `flo worker ls` shows the workers."
       - alert: FloPartitionHeldUp
         expr: max by (job, code) (flo_findings{code="partition_held_up"}) > 0
         for: 5m
@@ -414,8 +414,8 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a Redis command, transaction or script has held up its partition for over a second, in the last 10 minutes"
-          description: "Run `flo doctor`. To do: split the command, transaction or script into smaller ones, or give its application a database in another partition."
+          summary: "{{ $labels.job }}: a Redis command, transaction or script has blocked its partition for over a second, in the last 10 minutes"
+          description: "Run `flo doctor`. To do: split the command, transaction or script into smaller ones, or move the application to a Redis database in another partition."
       - alert: FloDistantNode
         expr: max by (job, code) (flo_findings{code="distant_node"}) > 0
         for: 5m
@@ -441,7 +441,7 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node lacks the free space to give the space of deleted data back"
+          summary: "{{ $labels.job }}: a node has too little free disk space to compact its state and reclaim deleted data"
           description: "Run `flo doctor`. To do: free space for two copies of the partition's data."
       - alert: FloStateSetAside
         expr: max by (job, code) (flo_findings{code="state_set_aside"}) > 0
@@ -450,7 +450,7 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node keeps a state that was replaced, since it differed from the other replicas"
+          summary: "{{ $labels.job }}: a node keeps a state file that was replaced because it differed from the other replicas"
           description: "Run `flo doctor`. To do: check the node's disk and memory, then delete `state/set-aside-*.mdb` in its directory."
       - alert: FloKeyFileComment
         expr: max by (job, code) (flo_findings{code="key_file_comment"}) > 0
@@ -459,7 +459,7 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a node's key or secret file has a comment that earlier releases took for key material"
+          summary: "{{ $labels.job }}: a node's key or secret file has a comment that earlier releases treated as key material"
           description: "Run `flo doctor`. To do: keep the line unchanged until all nodes are upgraded and the secrets are set again."
       - alert: FloNodeNotScraped
         expr: up{job=~"flo.*"} == 0
@@ -469,7 +469,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} cannot be scraped"
-          description: "Run `flo doctor`. To do: start the node, or check the way from Prometheus to its client port."
+          description: "Run `flo doctor`. To do: start the node, or check the network from Prometheus to its client port."
       - alert: FloClusterNotScraped
         expr: max by (job) (up{job=~"flo.*"}) == 0
         for: 1m
@@ -478,7 +478,7 @@ groups:
           page: "true"
         annotations:
           summary: "{{ $labels.job }}: no node can be scraped"
-          description: "Run `flo doctor`. To do: start the nodes, or check the way from Prometheus to their client ports."
+          description: "Run `flo doctor`. To do: start the nodes, or check the network from Prometheus to their client ports."
       - alert: FloFunctionFailureRatio
         expr: sum by (job, namespace, function) (rate(flo_function_ends_total{function!="", outcome=~"failed|timed_out"}[15m])) / sum by (job, namespace, function) (rate(flo_function_ends_total{function!=""}[15m])) > 0.1
         for: 5m

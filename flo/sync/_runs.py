@@ -129,7 +129,7 @@ class RunOperations:
 
         Args:
             function: Only runs of this function or function name.
-            states: Only runs in these states.
+            states: Only runs in these states. "blocked" selects the delayed runs that are blocked.
             key: Only runs started with this idempotency key.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
@@ -229,7 +229,7 @@ class RunOperations:
 
         Args:
             function: Only runs of this function or function name.
-            states: Only runs in these states.
+            states: Only runs in these states. "blocked" selects the delayed runs that are blocked.
             key: Only runs started with this idempotency key.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
