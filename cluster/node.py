@@ -32,7 +32,7 @@ from cluster.monitor.event_log import EventLogger, ReplicaSample, look_at
 from cluster.monitor.machine import MachineMonitor
 from cluster.monitor.monitor import Monitor
 from cluster.monitor.sentinel_view import view_of
-from cluster.monitor.sources import Sources
+from cluster.monitor.sources import MonitoredComponents
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
 from cluster.protocols.detection import RESP
@@ -372,7 +372,7 @@ class NodeCore:
         self._http = HttpServer(config, self._gateway, self.monitor, machine)
 
     def _new_monitor(self, topology: Topology) -> Monitor:
-        sources = Sources(
+        sources = MonitoredComponents(
             self.config,
             topology=topology,
             data=self._data,

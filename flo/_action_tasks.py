@@ -28,11 +28,11 @@ from flo.wire.limits import U32_MAX, WORKER_LIST_LIMIT_MAX, cut_text
 from flo.wire.messages.action import (
     AWAIT_MS_DEFAULT,
     ActionAwait,
+    ActionAwaitResult,
     ActionComplete,
     ActionFail,
     ActionReport,
     ActionTouch,
-    Awaited,
 )
 from flo.wire.messages.worker import (
     WorkerDeregister,
@@ -197,7 +197,7 @@ class WorkerOperations:
         answer = await caller.call(
             request, partition=partition, wait_ms=wait_ms, timeout_ms=timeout_ms
         )
-        task = cast(Awaited, answer).assignment
+        task = cast(ActionAwaitResult, answer).assignment
         return WorkerAwaitResult(None if task is None else task_of(task))
 
     async def touch(

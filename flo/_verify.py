@@ -9,7 +9,7 @@ from flo._rpc.endpoints import Endpoint, parse_endpoint
 from flo.client import FloClient
 from flo.exceptions import FloError, ServerError, ValidationError
 from flo.wire.messages import comparison as wire
-from flo.wire.messages.backup import BackupPlan, Sources
+from flo.wire.messages.backup import BackupPlan, BackupSources
 from flo.wire.status import Reason
 
 REPAIR_WAIT_S: Final = 600.0
@@ -68,7 +68,7 @@ async def verify_cluster(
     on_progress: Callable[[VerifyProgress], None] = lambda _: None,
 ) -> Report:
     """Compares the given partitions, or all with the control partition. Raises FloError."""
-    plan = cast(Sources, await client._open_caller().call(BackupPlan()))
+    plan = cast(BackupSources, await client._open_caller().call(BackupPlan()))
     holders = {each.partition: each.nodes for each in plan.partitions}
     for number in partitions:
         if number not in holders:
@@ -89,7 +89,7 @@ async def verify_cluster(
 class _Requests:
     """During an upgrade, the node that the client asks first may not know the request."""
 
-    def __init__(self, client: FloClient, plan: Sources) -> None:
+    def __init__(self, client: FloClient, plan: BackupSources) -> None:
         self._caller = client._open_caller()
         self._nodes: list[Endpoint] = [
             parse_endpoint(each.address.decode()) for each in plan.nodes if each.address

@@ -19,7 +19,7 @@ from flo._rpc.endpoints import asks_for_tls, parse_endpoint, parse_endpoints
 from flo._rpc.environment import client_arguments
 from flo._rpc.health import ClientHealth
 from flo._rpc.identity import checked_identity
-from flo._rpc.lifecycle import Link, LinkSettings
+from flo._rpc.lifecycle import ClusterConnection, LinkSettings
 from flo._rpc.observer import ClientObserver
 from flo._rpc.tls import context_of
 from flo._rpc.transport import Connector
@@ -145,7 +145,7 @@ class FloClient:
             cluster_identity=checked_identity(cluster_identity),
             recovers_takes=is_remote,
         )
-        self._link: Link | None = None
+        self._link: ClusterConnection | None = None
         self._opening = asyncio.Lock()
         self._use_namespace(namespace)
         if debug:
@@ -878,14 +878,14 @@ class FloClient:
         async with self._opening:
             # Another task may have opened it meanwhile.
             if self._link is None:
-                link = Link(self._settings)
+                link = ClusterConnection(self._settings)
                 await link.open(wait_s)
                 self._link = link
 
     def _drop_link(self) -> None:
         self._link, self._opening = None, asyncio.Lock()
 
-    def _open_link(self) -> Link:
+    def _open_link(self) -> ClusterConnection:
         link = self._origin._link
         if link is None:
             if self._origin is not self:

@@ -24,7 +24,7 @@ from cluster.routing.calls import Call
 from cluster.routing.dispatch import Dispatcher
 from cluster.state.checksum import seal
 from cluster.state.commands import Result
-from cluster.state.machine import Rules, StateMachine
+from cluster.state.machine import OperationHandlers, StateMachine
 from cluster.state.sessions import Sessions
 from cluster.state.store import Table
 from cluster.storage import wal_recovery
@@ -124,7 +124,11 @@ def _repeat_next_ack(context: Context) -> None:
 
 
 def _with_repeated_acks(
-    machine: StateMachine, init: Callable[..., None], rules: Rules, *args: object, **named: object
+    machine: StateMachine,
+    init: Callable[..., None],
+    rules: OperationHandlers,
+    *args: object,
+    **named: object,
 ) -> None:
     acks = dict.fromkeys((layouts.ACK, layouts.SETTLE), _ack_twice)
     init(machine, rules._replace(handlers=rules.handlers | acks), *args, **named)

@@ -10,7 +10,7 @@ from bench.chaos.proofs import Ineffective
 NEEDS_RUNS = "this fault group needs the `runs` workload in --loads"
 
 
-class Fleet(Protocol):
+class WorkerFleet(Protocol):
     """The workers of a load, and their runs."""
 
     async def deploy(self, build: str) -> None:
@@ -24,7 +24,7 @@ class Deploy:
     """`build` is one of those in `loads/deploy_app`."""
 
     build: str
-    fleet: Fleet | None = None
+    fleet: WorkerFleet | None = None
     """The round sets it."""
     silenced: Sequence[int] = ()
     busy: Sequence[int] = ()

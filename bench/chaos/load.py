@@ -7,7 +7,7 @@ from random import Random
 from typing import ClassVar
 
 from bench.chaos.cluster_under_test import ClusterUnderTest
-from bench.chaos.meter import Meter
+from bench.chaos.meter import ThroughputMeter
 from bench.chaos.result import Check
 from bench.chaos.rounds import Rounds
 
@@ -22,7 +22,7 @@ class LoadContext:
     """The part of its full rate that each load offers, as several share the machine."""
     has_deploys: bool = False
     """Some faults need `rounds.fleet`."""
-    meter: Meter = field(default_factory=Meter)
+    meter: ThroughputMeter = field(default_factory=ThroughputMeter)
     rounds: Rounds = field(default_factory=Rounds)
     healed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the last fault is over."""

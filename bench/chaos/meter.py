@@ -7,7 +7,7 @@ from collections import Counter
 from bench.chaos.result import SecondStats
 
 
-class Meter:
+class ThroughputMeter:
     """Its seconds count from `began`, on the monotonic clock."""
 
     def __init__(self) -> None:

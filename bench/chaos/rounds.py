@@ -14,7 +14,7 @@ from typing import Protocol, runtime_checkable
 from bench.chaos.catalog import GROUPS, LASTING, SECONDS
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.cluster_under_test import ClusterUnderTest
-from bench.chaos.deploy_faults import DEPLOY_FAULTS, Deploy, Fleet
+from bench.chaos.deploy_faults import DEPLOY_FAULTS, Deploy, WorkerFleet
 from bench.chaos.engine_faults import AHEAD, LEAP, ClockJump
 from bench.chaos.faults import FAULTS, Fault, Kinds, PowerCut, TargetPicker
 from bench.chaos.lasting_faults import SustainedFault
@@ -127,7 +127,7 @@ class Rounds:
     """Called a moment before each round, by which loads have calls in progress when it strikes."""
     after_fault: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Awaited after each round, outside its span."""
-    fleet: Fleet | None = None
+    fleet: WorkerFleet | None = None
     """The workers that deploys replace."""
 
     def checks(self) -> list[Check]:

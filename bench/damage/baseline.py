@@ -8,14 +8,14 @@ from random import Random
 from typing import NamedTuple
 
 from bench.chaos import inspection
-from bench.damage.image import Image
+from bench.damage.image import DirectoryImage
 from bench.damage.model import Model
 from bench.damage.nodes import IDS, POLL_S, Nodes
 
 
 class Baseline(NamedTuple):
-    images: list[Image]
-    earlier: Image
+    images: list[DirectoryImage]
+    earlier: DirectoryImage
     """An older copy of the damaged node's data directory."""
     damaged: int
     lagging: int
@@ -39,7 +39,7 @@ async def prepare(nodes: Nodes, parent: Path, rng: Random) -> Baseline:
     await settle(nodes)
     await write(6)
     await nodes.stop(damaged)
-    earlier = Image(nodes.data_dir(damaged), parent / "earlier")
+    earlier = DirectoryImage(nodes.data_dir(damaged), parent / "earlier")
     await nodes.start(damaged)
     await write(rng.randint(2, 5))
     await settle(nodes)
@@ -55,7 +55,7 @@ async def prepare(nodes: Nodes, parent: Path, rng: Random) -> Baseline:
     if not was_killed:
         await nodes.stop(damaged)
     nodes.kill(*IDS)
-    images = [Image(nodes.data_dir(node), parent / f"image-{node}") for node in IDS]
+    images = [DirectoryImage(nodes.data_dir(node), parent / f"image-{node}") for node in IDS]
     return Baseline(images, earlier, damaged, lagging, intact, was_killed, model)
 
 

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 
-class Image:
+class DirectoryImage:
     """The directory and its files keep their inodes. A node notices a plain copy, and delays its
     vote, which would hide what a trial is to show."""
 

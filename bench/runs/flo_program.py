@@ -124,7 +124,7 @@ async def serve(client: FloClient, app: App, given: program.ProgramArguments) ->
         await worker.start()
 
 
-class _Tickets(asyncio.DatagramProtocol):
+class _TicketQueue(asyncio.DatagramProtocol):
     def __init__(self) -> None:
         self.queue = asyncio.Queue[bytes]()
 
@@ -136,7 +136,7 @@ class _Tickets(asyncio.DatagramProtocol):
 async def tickets_of(tally: program.CompletionCounter) -> AsyncGenerator[asyncio.Queue[bytes]]:
     """The tickets that workers send."""
     loop = asyncio.get_running_loop()
-    transport, tickets = await loop.create_datagram_endpoint(_Tickets, sock=tally.socket)
+    transport, tickets = await loop.create_datagram_endpoint(_TicketQueue, sock=tally.socket)
     with closing(transport):
         yield tickets.queue
 

@@ -60,7 +60,7 @@ def run_client_cost(
                 for each in contestants:
                     for clients in each.clients if concurrency > 1 else (1,):
                         count = operations if concurrency > 1 else operations // 10
-                        work = cost_program.Work(operation, concurrency, clients, count)
+                        work = cost_program.WorkloadConfig(operation, concurrency, clients, count)
                         row = _row(each, work, repetitions)
                         rows.append(row)
     return rows
@@ -85,7 +85,9 @@ def _contestants(cluster: LocalCluster, redis: str | None) -> Iterator[ClientVar
         print(f"left out: {error}")
 
 
-def _row(each: ClientVariant, work: cost_program.Work, repetitions: int) -> dict[str, object]:
+def _row(
+    each: ClientVariant, work: cost_program.WorkloadConfig, repetitions: int
+) -> dict[str, object]:
     measured = [_run(each, work) for _ in range(repetitions)]
     row: dict[str, object] = {
         "client": each.name,
@@ -102,7 +104,7 @@ def _row(each: ClientVariant, work: cost_program.Work, repetitions: int) -> dict
     return row
 
 
-def _run(each: ClientVariant, work: cost_program.Work) -> cost_program.CpuCost:
+def _run(each: ClientVariant, work: cost_program.WorkloadConfig) -> cost_program.CpuCost:
     arguments = (each.kind, each.endpoints, *map(str, work))
     with run_apart(each.paths, cost_program.__file__, *arguments) as process:
         printed, complaints = process.communicate()

@@ -22,7 +22,7 @@ _WARM_UP_PART = 10
 Call: TypeAlias = Callable[[str], Awaitable[object]]
 
 
-class Work(NamedTuple):
+class WorkloadConfig(NamedTuple):
     """The work of a process: `concurrency` tasks or threads share `clients` clients."""
 
     operation: str
@@ -60,7 +60,7 @@ def _cpu_s() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-async def run_flo(endpoints: str, work: Work) -> CpuCost:
+async def run_flo(endpoints: str, work: WorkloadConfig) -> CpuCost:
     """`flo.FloClient`, the official one or ours: the same code."""
     from flo import FloClient
 
@@ -78,7 +78,7 @@ async def run_flo(endpoints: str, work: Work) -> CpuCost:
     return measured
 
 
-async def run_redis(endpoints: str, work: Work) -> CpuCost:
+async def run_redis(endpoints: str, work: WorkloadConfig) -> CpuCost:
     """`redis.asyncio.Redis`, which takes a connection of its pool for each call."""
     make = importlib.import_module("redis.asyncio").Redis.from_url
     clients = [cast("RedisClient", make(f"redis://{endpoints}")) for _ in range(work.clients)]
@@ -93,7 +93,7 @@ async def run_redis(endpoints: str, work: Work) -> CpuCost:
     return measured
 
 
-async def _measure(put: Call, calls: list[Call], work: Work) -> CpuCost:
+async def _measure(put: Call, calls: list[Call], work: WorkloadConfig) -> CpuCost:
     for key in _keys(0, min(_KEYS, work.operations)):
         await put(key)
     await _all_tasks(calls, work, work.operations // _WARM_UP_PART)
@@ -102,7 +102,7 @@ async def _measure(put: Call, calls: list[Call], work: Work) -> CpuCost:
     return meter.read(work.operations)
 
 
-async def _all_tasks(calls: list[Call], work: Work, operations: int) -> None:
+async def _all_tasks(calls: list[Call], work: WorkloadConfig, operations: int) -> None:
     share = operations // work.concurrency
 
     async def task(number: int) -> None:
@@ -113,7 +113,7 @@ async def _all_tasks(calls: list[Call], work: Work, operations: int) -> None:
     await asyncio.gather(*(task(number) for number in range(work.concurrency)))
 
 
-def run_flo_sync(endpoints: str, work: Work) -> CpuCost:
+def run_flo_sync(endpoints: str, work: WorkloadConfig) -> CpuCost:
     """`flo.sync.FloClient`, shared by threads."""
     from flo.sync import FloClient
 
@@ -131,7 +131,7 @@ def run_flo_sync(endpoints: str, work: Work) -> CpuCost:
         return meter.read(work.operations)
 
 
-def _all_threads(call: Callable[[str], object], work: Work, operations: int) -> None:
+def _all_threads(call: Callable[[str], object], work: WorkloadConfig, operations: int) -> None:
     share = operations // work.concurrency
 
     def thread(number: int) -> None:
@@ -150,7 +150,7 @@ def _keys(first: int, count: int) -> list[str]:
 
 
 def main(kind: str, endpoints: str, operation: str, *numbers: str) -> None:
-    work = Work(operation, *map(int, numbers))
+    work = WorkloadConfig(operation, *map(int, numbers))
     if kind == "sync":
         measured = run_flo_sync(endpoints, work)
     else:

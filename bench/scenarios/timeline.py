@@ -41,7 +41,7 @@ class Event(TypedDict):
     event: str
 
 
-class Slice(TypedDict):
+class TimeBucket(TypedDict):
     """A point of the picture: answers by their arrival, latencies by when requests were due."""
 
     at_s: float
@@ -66,7 +66,7 @@ class Outcome(TypedDict):
     """Of the first requests that failed."""
     load_late_s: float
     """By how much the load generator was late at most."""
-    slices: list[Slice]
+    slices: list[TimeBucket]
 
 
 class Audit(NamedTuple):
@@ -136,7 +136,7 @@ class Timeline:
             "partition_gap_s": round(max(gaps), 3),
         }
 
-    def _slices(self, ended: float) -> list[Slice]:
+    def _slices(self, ended: float) -> list[TimeBucket]:
         width_s = max(_SLICE_S, (ended - self._begun) / _SLICES_MAX)
         count = int((ended - self._begun) / width_s)
         answers = [0] * count

@@ -124,9 +124,11 @@ class Backups:
         """Whether the cluster has a control partition; a new directory may lack its replica yet."""
         return CONTROL in self._groups or not self._directory.is_founder
 
-    def _holders(self) -> list[wire.Holders]:
+    def _holders(self) -> list[wire.PartitionReplicas]:
         return [
-            wire.Holders(number, self._dispatcher.leader_of(number), _sources(configuration))
+            wire.PartitionReplicas(
+                number, self._dispatcher.leader_of(number), _sources(configuration)
+            )
             for number, configuration in self._topology.configurations.items()
             if number != CONTROL or self._has_control
         ]
@@ -154,7 +156,7 @@ class Backups:
         ]
         known = self._directories()
         identity = (topology.cluster_id.encode(), topology.partition_count)
-        done(wire.Sources(*identity, tuple(self._holders()), tuple(nodes), *last, known))
+        done(wire.BackupSources(*identity, tuple(self._holders()), tuple(nodes), *last, known))
 
     def _cut(self, asked: ClientRequest, done: DoneCallback) -> None:
         replicas, has_control = self._topology.groups, self._has_control

@@ -47,12 +47,12 @@ def place_replicas(
         raise PlacementError(
             f"partition count {partition_count} is out of range: 1..{PARTITION_COUNT_MAX}"
         )
-    loads = _Loads(zones)
+    loads = _ReplicaCounts(zones)
     sets = [loads.choose(replication) for _ in range(partition_count)]
     return _rank(sets, _choose_leaders(sets, sorted(zones)))
 
 
-class _Loads:
+class _ReplicaCounts:
     """Replica counts so far; selects the nodes of the next partition."""
 
     def __init__(self, zones: Mapping[int, str]) -> None:

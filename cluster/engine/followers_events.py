@@ -12,7 +12,7 @@ from flo.functions._store.event_records import (
     HEAD,
     MATCH_BYTES_MAX,
     Event,
-    Start,
+    TriggeredRun,
     decode_event,
     encode_event,
     headed,
@@ -129,7 +129,7 @@ class EventFollower:
         starts = tuple(filter(self._is_here, event.starts))
         return _Record(position, event._replace(starts=starts), data)
 
-    def _is_here(self, start: Start) -> bool:
+    def _is_here(self, start: TriggeredRun) -> bool:
         count = self._gateway.partition_count
         return partition_of_slot(slot_of_id(start.run), count) == self._partition
 

@@ -11,7 +11,7 @@ from flo.functions._store.leases import RunLeaseRenewer, give_back
 from flo.wire.messages.engine import EngineTake, EngineTask, EngineTasks
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.run import Lease
-from flo.wire.run_terms import Suspects
+from flo.wire.run_terms import CrashedRunFilter
 
 HELD_MAX = 256
 HELD_BYTES_MAX = 16 << 20
@@ -49,13 +49,13 @@ class WorkerLoop:
             self._freed.clear()
             await self._freed.wait()
         limit = min(_TAKE_MAX, HELD_MAX - len(self.held))
-        for each in await self._ask(limit, Suspects.NONE, _WAIT_MS):
+        for each in await self._ask(limit, CrashedRunFilter.NONE, _WAIT_MS):
             self._begin(each)
 
     async def serve_suspect(self) -> bool:
         """Serves one suspect to the end of its task; false if there is none. Raises FloError."""
         # A take that may wait writes nothing to the log if it finds nothing.
-        found = await self._ask(1, Suspects.ONLY, 1)
+        found = await self._ask(1, CrashedRunFilter.ONLY, 1)
         if not found:
             return False
         turn = self._begin(found[0])
@@ -75,7 +75,9 @@ class WorkerLoop:
         """Makes their runs ready again without counting an attempt."""
         await give_back(self._gateway, self._worker, leases)
 
-    async def _ask(self, limit: int, suspects: Suspects, wait_ms: int) -> tuple[EngineTask, ...]:
+    async def _ask(
+        self, limit: int, suspects: CrashedRunFilter, wait_ms: int
+    ) -> tuple[EngineTask, ...]:
         body = EngineTake(ENGINE, self._partition, self._worker, limit, suspects.value, wait_ms)
         found: EngineTasks = await self._gateway.ask(body, self._partition, wait_ms)
         return found.tasks

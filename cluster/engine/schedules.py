@@ -9,9 +9,9 @@ from cluster.engine.work import TaskContext
 from flo.exceptions import NotFoundError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import (
-    Memo,
     Schedule,
     ScheduleLocation,
+    ScheduleState,
     StoredSchedule,
     restart,
     run_of_slot,
@@ -33,11 +33,11 @@ _AHEAD_MS = 500
 class Decision(NamedTuple):
     slot_ms: int | None
     """The slot that is due."""
-    memo: Memo
+    memo: ScheduleState
     wake_ms: int
 
 
-def decide(stored: StoredSchedule, memo: Memo, now_ms: int) -> Decision:
+def decide(stored: StoredSchedule, memo: ScheduleState, now_ms: int) -> Decision:
     """What a schedule does at a time, which may be earlier than that of its last decision."""
     floor_ms = min(memo.floor_ms if memo.since_ms == stored.since_ms else stored.since_ms, now_ms)
     memo = memo._replace(since_ms=stored.since_ms, floor_ms=floor_ms)
@@ -86,7 +86,7 @@ async def serve(work: TaskContext) -> RunReport:
         )
     run = await gateway.ask(RunGet(gateway.namespace, task.run), slot_of_id(task.run))
     now_ms = gateway.now_ms()
-    slot_ms, memo, wake_ms = decide(stored, Memo.decode(task.memo or task.input), now_ms)
+    slot_ms, memo, wake_ms = decide(stored, ScheduleState.decode(task.memo or task.input), now_ms)
     posts: tuple[Post, ...] = ()
     if slot_ms is not None:
         if await _is_skipped(gateway, function, stored.schedule, memo.last_ms):

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 
     from cluster.findings.cluster_view import NodeHealth
     from cluster.gate.grants import TrustedNetwork
-    from cluster.monitor.sources import Sources
+    from cluster.monitor.sources import MonitoredComponents
 
 
 class AccessWatch:
-    def __init__(self, sources: "Sources") -> None:
+    def __init__(self, sources: "MonitoredComponents") -> None:
         self._sources = sources
         self._everybody = every_address(sources.config.trusted_networks)
         self._legacy_secret = has_legacy_secret(sources.config.secret)
@@ -51,7 +51,7 @@ class AccessWatch:
         )
 
 
-def with_control(sources: "Sources", vitals: "NodeHealth") -> "NodeHealth":
+def with_control(sources: "MonitoredComponents", vitals: "NodeHealth") -> "NodeHealth":
     """`vitals` with the state of this node's replica of the control partition."""
     control, state = sources.parts.groups.get(CONTROL), ""
     if control is not None and control.serves:

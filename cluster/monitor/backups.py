@@ -4,10 +4,10 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import NodeHealth
-    from cluster.monitor.sources import Sources
+    from cluster.monitor.sources import MonitoredComponents
 
 
-def with_last_cut(sources: "Sources", vitals: "NodeHealth") -> "NodeHealth":
+def with_last_cut(sources: "MonitoredComponents", vitals: "NodeHealth") -> "NodeHealth":
     at_ms, every_ms = sources.parts.backups.last_cut
     if not at_ms:
         return vitals

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from cluster.findings.cluster_view import NodeHealth
-    from cluster.monitor.sources import Sources
+    from cluster.monitor.sources import MonitoredComponents
 
 EVERY_S = 60.0
 _LOOKS_MIN, _LOOKS_MAX = 15, 60
@@ -53,7 +53,7 @@ def full_in_s(looks: "Sequence[tuple[float, int]]") -> int:
 class DiskWatch:
     """Call `look` about once a second."""
 
-    def __init__(self, sources: "Sources") -> None:
+    def __init__(self, sources: "MonitoredComponents") -> None:
         self._sources = sources
         self._folder = sources.config.data_dir.absolute()
         self._device = _device_of(self._folder)

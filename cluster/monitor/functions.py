@@ -20,7 +20,7 @@ from flo.wire.run_terms import TAKE_MAX
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import NodeHealth
-    from cluster.monitor.sources import Sources
+    from cluster.monitor.sources import MonitoredComponents
     from cluster.primitives.operation import Answer
     from cluster.state.store import ReadTransaction
 
@@ -37,7 +37,7 @@ Portion: TypeAlias = dict[bytes, dict[bytes, bool]]
 
 
 class FunctionWatch:
-    def __init__(self, sources: "Sources") -> None:
+    def __init__(self, sources: "MonitoredComponents") -> None:
         self._partitions = sources.parts.partitions
         self._clock = sources.clock
         self._relay = Relay(

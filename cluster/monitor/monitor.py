@@ -13,7 +13,7 @@ from cluster.monitor.disk import DiskWatch
 from cluster.monitor.function_metrics import FunctionEnds
 from cluster.monitor.functions import FunctionWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
-from cluster.monitor.readings import Readings
+from cluster.monitor.readings import MetricValues
 from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch, RestartWatch
 from cluster.monitor.round_trips import RoundTripWatch
 from cluster.monitor.slow_commands import SlowCommandWatch
@@ -22,7 +22,7 @@ from cluster.monitor.work import WorkWatch
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import NodeHealth
-    from cluster.monitor.sources import Sources
+    from cluster.monitor.sources import MonitoredComponents
 
 TEXT: Final = "text/plain; version=0.0.4; charset=utf-8"
 OPENMETRICS: Final = "application/openmetrics-text; version=1.0.0; charset=utf-8"
@@ -52,7 +52,7 @@ _QUALITY: Final = re.compile(r";\s*q=([01](?:\.\d{0,3})?)")
 class Monitor:
     """Call `tick` with every tick of the node."""
 
-    def __init__(self, sources: "Sources") -> None:
+    def __init__(self, sources: "MonitoredComponents") -> None:
         self.is_stopping = False
         self._sources = sources
         self._parts = sources.parts
@@ -272,11 +272,11 @@ class Monitor:
         survey, found = await self._read(only)
         return await asyncio.to_thread(_families, found, survey, self._led())
 
-    async def _read(self, only: frozenset[bytes] | None) -> tuple[SizeSurvey, Readings]:
+    async def _read(self, only: frozenset[bytes] | None) -> tuple[SizeSurvey, MetricValues]:
         survey = await self._size_scanner.recent()
         if only is not None:
             survey = survey.within(only)
-        sources, found = self._sources, Readings()
+        sources, found = self._sources, MetricValues()
         found.add("flo_ready", (), int(not self.issues()))
         if not self._is_closed():
             self._parts.describe.find()
@@ -300,7 +300,7 @@ class Monitor:
         return self._sources.gateway.is_stopping
 
 
-def _written(found: Readings, survey: SizeSurvey, led: set[int], content_type: str) -> bytes:
+def _written(found: MetricValues, survey: SizeSurvey, led: set[int], content_type: str) -> bytes:
     # Late, and in a thread: the library takes memory, and a while to load.
     from cluster.monitor.exposition import written
 
@@ -308,7 +308,7 @@ def _written(found: Readings, survey: SizeSurvey, led: set[int], content_type: s
     return written(found.series, as_openmetrics=content_type == OPENMETRICS)
 
 
-def _families(found: Readings, survey: SizeSurvey, led: set[int]) -> object:
+def _families(found: MetricValues, survey: SizeSurvey, led: set[int]) -> object:
     from cluster.monitor.exposition import families
 
     readings.read_survey(survey, led, found)

@@ -20,14 +20,14 @@ from flo.wire.run_terms import RunState
 if TYPE_CHECKING:
     from cluster.gate.counts import Histogram
     from cluster.monitor.function_metrics import FunctionEnds, FunctionRuns
-    from cluster.monitor.sources import Sources
+    from cluster.monitor.sources import MonitoredComponents
     from cluster.monitor.survey import SizeSurvey
 
 _QUEUE_STATES = ("ready", "delayed", "leased", "dead")
 _RUN_STATES = [each.name.lower() for each in RunState]
 
 
-class Readings:
+class MetricValues:
     """The series of one scrape, by the name of their metric."""
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class Readings:
         self.series[name].append((labels, (*buckets, histogram.seconds)))
 
 
-def read_requests(sources: "Sources", into: Readings) -> None:
+def read_requests(sources: "MonitoredComponents", into: MetricValues) -> None:
     counts = sources.parts.router.admission.counts
     for labels, tally in sorted(counts.tallies.items()):
         into.add("flo_requests_total", (*labels, "ok"), tally.prompt + tally.waited)
@@ -58,7 +58,7 @@ def read_requests(sources: "Sources", into: Readings) -> None:
         into.add("flo_published_dropped_total", (reason,), count)
 
 
-def read_connections(sources: "Sources", into: Readings) -> None:
+def read_connections(sources: "MonitoredComponents", into: MetricValues) -> None:
     sums = {protocol: [0, 0, 0, 0] for protocol in (*PROTOCOLS, "unknown")}
     for seen in sources.gateway.connections():
         of_protocol = sums.setdefault(seen.protocol, [0, 0, 0, 0])
@@ -72,7 +72,7 @@ def read_connections(sources: "Sources", into: Readings) -> None:
             into.add(name, (protocol,), value)
 
 
-def read_partitions(sources: "Sources", into: Readings) -> None:
+def read_partitions(sources: "MonitoredComponents", into: MetricValues) -> None:
     spare = {each.number: each.spare_voters for each in sources.parts.describe.known.partitions}
     for number, partition in sorted(sources.parts.partitions.items()):
         labels, group, load = (str(number),), partition.group, partition.load
@@ -97,7 +97,7 @@ def read_partitions(sources: "Sources", into: Readings) -> None:
                 into.add("flo_copy_progress_ratio", (*labels, str(node)), sent / max(size, 1))
 
 
-def read_node(sources: "Sources", into: Readings) -> None:
+def read_node(sources: "MonitoredComponents", into: MetricValues) -> None:
     parts = sources.parts
     for member in sources.topology.members:
         if member.node_id != sources.topology.node_id:
@@ -131,7 +131,7 @@ def read_node(sources: "Sources", into: Readings) -> None:
     into.add("flo_build_info", (full_version(), build()), 1)
 
 
-def _read_memory(sources: "Sources", into: Readings) -> None:
+def _read_memory(sources: "MonitoredComponents", into: MetricValues) -> None:
     admission = sources.parts.router.admission
     memory, gathered = admission.memory, admission.gathered
     uses = {
@@ -148,7 +148,7 @@ def _read_memory(sources: "Sources", into: Readings) -> None:
     into.add("flo_memory_refused_total", (), memory.refused)
 
 
-def read_survey(survey: "SizeSurvey", led: set[int], into: Readings) -> None:
+def read_survey(survey: "SizeSurvey", led: set[int], into: MetricValues) -> None:
     """Leaves out partitions that are no longer `led`: their new leader tells of them. It needs
     nothing of the node, so any thread may call it."""
     for _, names, counts, number in survey.queues.entries:
@@ -179,7 +179,7 @@ def read_survey(survey: "SizeSurvey", led: set[int], into: Readings) -> None:
         into.add("flo_runs", (run_state.name.lower(),), sum(each[run_state] for each in runs))
 
 
-def _read_functions(functions: "FunctionRuns", into: Readings) -> None:
+def _read_functions(functions: "FunctionRuns", into: MetricValues) -> None:
     for _, name, numbers in functions.shown:
         namespace, function = text_of(name[0]), text_of(name[1])
         for state, word in enumerate(_RUN_STATES):
@@ -187,7 +187,7 @@ def _read_functions(functions: "FunctionRuns", into: Readings) -> None:
         into.add("flo_function_oldest_ready_seconds", (namespace, function), numbers[-1] / 1000)
 
 
-def read_ends(ends: "FunctionEnds", only: frozenset[bytes] | None, into: Readings) -> None:
+def read_ends(ends: "FunctionEnds", only: frozenset[bytes] | None, into: MetricValues) -> None:
     """With `only`, it leaves out the functions of other namespaces."""
     for name, counts in ends.totals.items():
         if only is None or name[0] in only or not name[0]:

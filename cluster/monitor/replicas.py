@@ -17,7 +17,7 @@ from cluster.upkeep.reports import COLUMNS
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from cluster.monitor.sources import Sources
+    from cluster.monitor.sources import MonitoredComponents
     from cluster.partition.partition import Partition
 
 LEVEL_WITHIN_S = 5.0
@@ -51,7 +51,7 @@ class _LagTracker:
 class LevelWatch:
     """Knows when each replica was last level with its leader. Call `look` about once a second."""
 
-    def __init__(self, sources: "Sources") -> None:
+    def __init__(self, sources: "MonitoredComponents") -> None:
         self._sources = sources
         self._chases: dict[int, _LagTracker] = {}
 
@@ -118,7 +118,7 @@ def _has_excuse(partition: "Partition") -> bool:
 class CopyWatch:
     """Notices snapshots that get no further than they have been, also if they begin again."""
 
-    def __init__(self, sources: "Sources") -> None:
+    def __init__(self, sources: "MonitoredComponents") -> None:
         self._partitions = sources.parts.partitions
         self._furthest: dict[tuple[int, int], tuple[int, float]] = {}
         """By partition and follower: the most bytes that it has had, and since when."""
@@ -171,7 +171,7 @@ class RestartWatch:
 class PlanWatch:
     """Notices that this node gets no further with the replicas that the plan gives it."""
 
-    def __init__(self, sources: "Sources") -> None:
+    def __init__(self, sources: "MonitoredComponents") -> None:
         self._sources = sources
         self._reached: list[tuple[int, ...]] = []
         self._since = 0.0
@@ -222,7 +222,7 @@ def _progress(partition: "Partition | None") -> tuple[int, ...]:
 class BusyWatch:
     """Notices partitions that keep refusing work."""
 
-    def __init__(self, sources: "Sources") -> None:
+    def __init__(self, sources: "MonitoredComponents") -> None:
         self._partitions = sources.parts.partitions
         self._looked_at = sources.clock.monotonic()
         self._before: dict[int, tuple[int, int, int]] = {}

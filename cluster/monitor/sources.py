@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 
-class Sources:
+class MonitoredComponents:
     """The monitor sets only what `describe` tells others, and who rests for `leadership`."""
 
     def __init__(

@@ -14,14 +14,14 @@ from flo.wire.limits import NAMESPACES_MAX
 from flo.wire.messages.engine_terms import ENGINE
 
 if TYPE_CHECKING:
-    from cluster.monitor.readings import Readings
-    from cluster.monitor.sources import Sources
+    from cluster.monitor.readings import MetricValues
+    from cluster.monitor.sources import MonitoredComponents
     from cluster.partition.partition import Partition
 
 _REPORTED_MAX = 10
 
 
-def largest(sources: "Sources") -> tuple[AffectedObject, ...]:
+def largest(sources: "MonitoredComponents") -> tuple[AffectedObject, ...]:
     """Empty unless the disk of some node is filling."""
     if not any(each.code in usage.CAUSES for each in sources.parts.describe.findings):
         return ()
@@ -40,7 +40,9 @@ def largest(sources: "Sources") -> tuple[AffectedObject, ...]:
     return tuple(found)
 
 
-def read_namespaces(sources: "Sources", only: frozenset[bytes] | None, into: "Readings") -> None:
+def read_namespaces(
+    sources: "MonitoredComponents", only: frozenset[bytes] | None, into: "MetricValues"
+) -> None:
     """Those with a limit, and the largest others. With `only`, no other namespaces."""
     sources.parts.metering.want(LAZILY)
     led = _led(sources)
@@ -53,7 +55,7 @@ def read_namespaces(sources: "Sources", only: frozenset[bytes] | None, into: "Re
             into.add("flo_namespace_limit_bytes", (text_of(name),), limits[name])
 
 
-def _led(sources: "Sources") -> "list[Partition]":
+def _led(sources: "MonitoredComponents") -> "list[Partition]":
     return [it for it in sources.parts.partitions.values() if it.group.is_leader and it.serves]
 
 

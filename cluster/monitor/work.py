@@ -17,7 +17,7 @@ from cluster.services.relay import Relay
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import AffectedObject
     from cluster.monitor.records import Name
-    from cluster.monitor.sources import Sources
+    from cluster.monitor.sources import MonitoredComponents
     from cluster.monitor.work_scan import Since, UnservedQueue
 
 PASS_EVERY_S = 5.0
@@ -27,7 +27,7 @@ _SHARE: Final = 100
 
 
 class WorkWatch:
-    def __init__(self, sources: "Sources") -> None:
+    def __init__(self, sources: "MonitoredComponents") -> None:
         self.affected: tuple[AffectedObject, ...] = ()
         """As of the last complete pass."""
         self._partitions = sources.parts.partitions

@@ -38,7 +38,7 @@ class IsLongError(Exception):
     """Ends the first attempt of a read."""
 
 
-class FirstTry:
+class FirstReadAttempt:
     """Set `until` to None before each read that counts its steps in `yield_points`."""
 
     __slots__ = ("_clock", "until", "yield_points")

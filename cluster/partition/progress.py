@@ -20,7 +20,7 @@ _STEP_BYTES: Final = _STEP_ROWS * _ROW_BYTES
 _value_of: Final = itemgetter(1)
 
 
-class Progress:
+class RowCounter:
     """Tells `read_ahead` and calls `on_step` after every few pages."""
 
     __slots__ = ("_left", "_read_ahead", "_rows", "on_step")
@@ -67,7 +67,7 @@ class Progress:
 class CountedReads(ReadTransaction):
     __slots__ = ("_progress", "_reads")
 
-    def __init__(self, txn: ReadTransaction, progress: Progress) -> None:
+    def __init__(self, txn: ReadTransaction, progress: RowCounter) -> None:
         self._reads = txn
         self._progress = progress
 
@@ -86,7 +86,7 @@ class CountedReads(ReadTransaction):
 class CountedWrites(CountedReads):
     __slots__ = ("_writes",)
 
-    def __init__(self, txn: WriteTransaction, progress: Progress) -> None:
+    def __init__(self, txn: WriteTransaction, progress: RowCounter) -> None:
         super().__init__(txn, progress)
         self._writes = txn
 

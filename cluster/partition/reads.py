@@ -13,7 +13,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.gate.refusals import MEMORY_FULL
-from cluster.partition.long_reads import FirstTry, IsLongError, LongRead, LongReads, is_shared
+from cluster.partition.long_reads import (
+    FirstReadAttempt,
+    IsLongError,
+    LongRead,
+    LongReads,
+    is_shared,
+)
 from cluster.partition.queue_limit import AdaptiveQueueLimit
 from cluster.partition.transactions import MOVING
 from cluster.primitives.redis.running import NOT_YET
@@ -173,7 +179,7 @@ class PartitionReads:
         self._asked: dict[int, _UnconfirmedReads] = {}
         self._confirmed: list[_ConfirmedReads] = []
         self._behind_clock: list[_Read] = []
-        self._first_try = FirstTry(clock)
+        self._first_try = FirstReadAttempt(clock)
         self.long = LongReads(clock, self._run_long, memory)
         self._token = 0
         self._calls: Counter[object] = Counter()

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, cast
 import lmdb
 
 from cluster.levels import PENDING_CHANGES
-from cluster.partition.progress import CountedReads, CountedWrites, Progress
+from cluster.partition.progress import CountedReads, CountedWrites, RowCounter
 from cluster.primitives.redis.scripts.rounds import ScriptRound
 from cluster.primitives.usage.meter import Meter
 from cluster.raft.configuration import Configuration, decode_configuration
@@ -143,7 +143,7 @@ class Replica:
     ) -> None:
         # A restore, which has no pace, goes through whole states.
         read_ahead = store.read_ahead if pace is not None and isinstance(store, LmdbStore) else None
-        self.progress = Progress(read_ahead)
+        self.progress = RowCounter(read_ahead)
         self.on_part: Callable[[], None] | None = None
         """Called for each part of a large batch."""
         self._pace = pace

@@ -35,7 +35,7 @@ from cluster.primitives.usage.operations import USAGE_OPERATIONS
 from cluster.state.commands import OPEN_SESSION
 from cluster.state.fields import HEAD, U64, Number, is_row
 from cluster.state.freeze import FREEZE
-from cluster.state.machine import Rules, StateMachine
+from cluster.state.machine import OperationHandlers, StateMachine
 from flo.wire.registry import OPS
 
 if TYPE_CHECKING:
@@ -199,7 +199,7 @@ def _runs_frozen(command: tuple[object, ...]) -> bool:
     return command[0] in (FREEZE, OPEN_SESSION, DELIVER, DELIVERED)
 
 
-RULES: Final = Rules(
+RULES: Final = OperationHandlers(
     handlers={code: each.run for code, each in COMMANDS.items()},
     field_counts={code: 4 + len(each.layout) for code, each in COMMANDS.items()},
     timers={
@@ -218,7 +218,7 @@ RULES: Final = Rules(
 
 
 def new_machine(
-    rules: Rules = RULES,
+    rules: OperationHandlers = RULES,
     newest_level: int = NEWEST,
     *,
     partition: int = 0,

@@ -17,7 +17,7 @@ from cluster.primitives.runs.record import (
     find_run,
     write_run,
 )
-from cluster.restore.moving import Move
+from cluster.restore.moving import PartitionMover
 from cluster.restore.offline import OfflineCaller, read_page
 from cluster.state.store import ReadTransaction, Table
 from flo.wire.admin.export import unpack_rows
@@ -47,7 +47,7 @@ def count_runs(old: OfflineCaller) -> int:
 
 
 class RunMover:
-    def __init__(self, move: Move) -> None:
+    def __init__(self, move: PartitionMover) -> None:
         self.dropped = 0
         self._move = move
         self._functions: dict[_Name, _Row] = {}

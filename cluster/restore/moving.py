@@ -24,7 +24,7 @@ def is_power_of_two(count: int) -> bool:
     return not count & (count - 1)
 
 
-class Move:
+class PartitionMover:
     """From all old partitions to the share that `new` has. The changes of one partition keep their
     order; those for other shares are ignored."""
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from cluster.primitives.view import View
 from cluster.restore.move_data import move_data, move_settings
 from cluster.restore.move_runs import RunMover
-from cluster.restore.moving import Move
+from cluster.restore.moving import PartitionMover
 from cluster.restore.offline import OfflineCaller
 from cluster.restore.states import States, plain_errors
 from cluster.restore.workers import run_all
@@ -49,7 +49,7 @@ def fill(old: OfflineCaller, new: OfflineCaller, processes: int, on_objects: Adv
     if len(shares) == 1:
         with ExitStack() as stack:
             views = [stack.enter_context(old.view(number)) for number in old.partitions]
-            return _move_all(Move(views, new, on_objects))
+            return _move_all(PartitionMover(views, new, on_objects))
     old.states.store()
     sources = []
     for number in old.partitions:
@@ -85,12 +85,12 @@ def _fill_share(
         for number in share:
             made.add(number)
         try:
-            return _move_all(Move(views, OfflineCaller(made, share), on_objects))
+            return _move_all(PartitionMover(views, OfflineCaller(made, share), on_objects))
         except DAMAGE as error:
             raise CorruptState(f"LMDB: {error}") from error
 
 
-def _move_all(move: Move) -> MoveCounts:
+def _move_all(move: PartitionMover) -> MoveCounts:
     for step in (move_settings, move_data):
         for source, view in enumerate(move.old):
             step(move, source, view.txn)

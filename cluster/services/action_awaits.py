@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate import refusals
 from cluster.services.relay import ignore, without_session
-from flo.wire.messages.action import ActionAwait, Awaited
+from flo.wire.messages.action import ActionAwait, ActionAwaitResult
 from flo.wire.messages.run import (
     Lease,
     RunDetails,
@@ -27,7 +27,7 @@ from flo.wire.messages.run import (
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.worker import DRAINING, UNHEALTHY
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import RunState, Suspects
+from flo.wire.run_terms import CrashedRunFilter, RunState
 from flo.wire.runs.action_runs import assignment_of
 from flo.wire.status import Refusal
 
@@ -52,7 +52,7 @@ class _AwaitHistory:
         """Partitions that probably have tasks, the next one first."""
         self.turns_until = 0.0
         self.suspect = b""
-        """A run that may be a suspect (see `Suspects`). Its holder gets no other one."""
+        """A run that may be a suspect (see `CrashedRunFilter`). Its holder gets no other one."""
 
 
 class ActionAwaits:
@@ -146,7 +146,7 @@ class _Await:
 
     def _round(self) -> None:
         if self._is_stopped:
-            self._answer(Awaited())
+            self._answer(ActionAwaitResult())
             return
         past, now = self._past, self._relay.clock.monotonic()
         turns = [each for each in past.turns if each in self._homes]
@@ -162,7 +162,7 @@ class _Await:
 
     def _take(self, partitions: list[int], wait_ms: int) -> None:
         body = self._body
-        suspects = int(Suspects.NONE if self._is_wary else Suspects.TOO)
+        suspects = int(CrashedRunFilter.NONE if self._is_wary else CrashedRunFilter.TOO)
         takes: dict[int, BlockingRequest | None] = dict.fromkeys(partitions)
         self._takes = takes
         for home in partitions:
@@ -197,7 +197,7 @@ class _Await:
         elif self._refusal is not None:
             self._answer(self._refusal)
         elif self._is_last:
-            self._answer(Awaited())
+            self._answer(ActionAwaitResult())
         else:
             self._next()
 
@@ -222,7 +222,7 @@ class _Await:
             return
         if task.failures and not self._is_wary:
             self._past.suspect = task.run
-        self._answer(Awaited(assignment_of(task)))
+        self._answer(ActionAwaitResult(assignment_of(task)))
 
     def _release(self, task: Task) -> None:
         body, leases = self._body, (Lease(task.run, task.task),)

@@ -17,6 +17,7 @@ from flo.wire.messages.action import (
     ActionDelete,
     ActionFail,
     ActionInvoke,
+    ActionInvoked,
     ActionList,
     ActionListRuns,
     ActionPage,
@@ -24,7 +25,6 @@ from flo.wire.messages.action import (
     ActionRuns,
     ActionStatus,
     ActionTouch,
-    Invoked,
 )
 from flo.wire.messages.core import Done
 from flo.wire.messages.run import (
@@ -102,7 +102,7 @@ class ActionCalls:
     def _invoke(self, body: ActionInvoke) -> _Plan:
         slot = self._relay.slot_of(body.namespace, body.action)
         start = start_of(body, slot, self._relay.clock.wall_ms(), self._rng.getrandbits(64))
-        invoked = Invoked(format_id(start.run).encode())
+        invoked = ActionInvoked(format_id(start.run).encode())
         return _Plan(shapes.START, start, lambda _: invoked)
 
     def _list_runs(self, body: ActionListRuns) -> _Plan:

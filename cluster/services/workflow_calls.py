@@ -33,8 +33,8 @@ from flo.wire.messages.workflow_terms import (
     DEPLOY_SETTINGS,
     REFUSED,
     UNKNOWN,
+    DeployAction,
     Deployment,
-    Verb,
     function_name,
     permit_key,
     serial_key,
@@ -96,7 +96,7 @@ class WorkflowCalls:
         return execution if kind in _DEPLOYMENTS and not execution.has_ended else None
 
     def _create(self, execution: MultiStepExecution, body: wire.WorkflowCreate) -> Script[Answer]:
-        deployment = Deployment(int(Verb.CREATE), body.workflow, body.source)
+        deployment = Deployment(int(DeployAction.CREATE), body.workflow, body.source)
         yield from self._permit(execution.asked.caller, body)
         yield from self._deploy(execution, body.namespace, deployment)
         return wire.WorkflowText(body.workflow)
@@ -120,7 +120,7 @@ class WorkflowCalls:
         namespace, workflow = body.namespace, body.workflow
         slot = self._relay.slot_of(namespace, function_name(workflow))
         yield from find_workflow(namespace, slot, workflow)
-        verb = Verb.DISABLE if type(body) is wire.WorkflowDisable else Verb.ENABLE
+        verb = DeployAction.DISABLE if type(body) is wire.WorkflowDisable else DeployAction.ENABLE
         yield from self._deploy(execution, namespace, Deployment(int(verb), workflow))
         return Done()
 

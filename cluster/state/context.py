@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from cluster.levels import FIRST
 from cluster.state.freeze import Freeze
-from cluster.state.garbage import Garbage
+from cluster.state.garbage import GarbageCollector
 from cluster.state.recent import RecentChanges
 from cluster.state.sessions import Sessions
 from cluster.state.timers import Timers
@@ -55,7 +55,7 @@ class BaseContext:
         self.sessions = Sessions()
         self.freeze = Freeze()
         self.timers = Timers()
-        self.garbage = Garbage(drops)
+        self.garbage = GarbageCollector(drops)
         self.stamp_ms = 0
         self.level = FIRST
         self.revision = 0

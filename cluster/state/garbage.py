@@ -26,7 +26,7 @@ ROWS_PER_ROW = 4
 touch. Commands cannot create more garbage than that, so the backlog does not grow."""
 
 
-class Garbage:
+class GarbageCollector:
     """The GARBAGE table: `table (1 byte) + first key -> last key` marks a range, both ends
     included; an empty last key means all keys that begin with the first.
 
@@ -93,5 +93,5 @@ class Garbage:
 
 
 def is_garbage(txn: ReadTransaction, table: Table, prefix: bytes) -> bool:
-    """Whether `Garbage.add` has marked this very prefix, and rows of it may be left."""
+    """Whether `GarbageCollector.add` has marked this very prefix, and rows of it may be left."""
     return txn.get(Table.GARBAGE, bytes((table,)) + prefix) is not None

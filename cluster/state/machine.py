@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from cluster.state.timers import TimerHandler
 
 
-class Rules(NamedTuple):
+class OperationHandlers(NamedTuple):
     """The operations of the primitives, which the state machine does not know itself."""
 
     handlers: dict[int, Callable[..., Result]]
@@ -100,7 +100,9 @@ class StateMachine:
     store.
     """
 
-    def __init__(self, rules: Rules, context: BaseContext, *, newest_level: int = NEWEST) -> None:
+    def __init__(
+        self, rules: OperationHandlers, context: BaseContext, *, newest_level: int = NEWEST
+    ) -> None:
         self.applied_index = 0
         self._handlers, self._field_counts = rules.handlers, rules.field_counts
         self._timers, self._before_timers = rules.timers, rules.before_timers

@@ -323,13 +323,13 @@ class LmdbStore:
         self._was_merge_last = False
         return _Writer(self, self._tables)
 
-    def write_pending(self, changes: Overlay, rests: YieldPoints) -> None:
+    def write_pending(self, changes: Overlay, yield_points: YieldPoints) -> None:
         """Commits changes in little space; see `pending_changes`. Raises `StoreFull`."""
         writer = self.write()
         self.is_merging = True  # Before the commit, for `copy_to`.
         try:
             with writer as txn:
-                pending = pending_changes.write_parts(verified_writes(txn), changes, rests)
+                pending = pending_changes.write_parts(verified_writes(txn), changes, yield_points)
         except BaseException:
             self._set_pending(None)
             raise

@@ -10,7 +10,7 @@ import lmdb
 
 from cluster.state.store import FileTransaction, StoredRows, Table, WriteTransaction
 from cluster.storage.lmdb_pages import PageFile, tree_of
-from cluster.storage.lmdb_trees import NAMES, PageRows, Walk
+from cluster.storage.lmdb_trees import NAMES, PageRows, TreeWalker
 from cluster.storage.verified_table import VerificationState, VerifiedTable
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ class Tables:
         self.env = env
         self.databases = [self._find(table) for table in Table]
 
-    def walk(self, transaction: int) -> Walk | None:
+    def walk(self, transaction: int) -> TreeWalker | None:
         """None for a file of an unknown format. Raises OSError."""
         path = Path(self.env.path())
         file = PageFile(path / "data.mdb" if path.is_dir() else path, self.env.stat()["psize"])
@@ -47,7 +47,9 @@ class Tables:
         if metas == [None, None]:
             return None
         meta = metas[transaction & 1]
-        return Walk(file, meta if meta is not None and meta.transaction == transaction else None)
+        return TreeWalker(
+            file, meta if meta is not None and meta.transaction == transaction else None
+        )
 
     def lacking(self) -> list[Table]:
         return [Table(number) for number, found in enumerate(self.databases) if found is None]

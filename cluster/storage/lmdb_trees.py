@@ -40,7 +40,7 @@ _TREE_FLAGS: Final = 0x7F
 _RECENT_PAGES: Final = 64
 
 
-class Walk:
+class TreeWalker:
     """Goes through the trees of one version, each at most once as a whole. Raises
     `CorruptState`."""
 
@@ -164,7 +164,7 @@ class Walk:
 class PageRows(StoredRows):
     """The rows of `tables`, read from checked pages."""
 
-    def __init__(self, walk: Walk, tables: dict[bytes, Tree]) -> None:
+    def __init__(self, walk: TreeWalker, tables: dict[bytes, Tree]) -> None:
         self._walk = walk
         self._tables = tables
 

@@ -38,10 +38,10 @@ def saves_space(changes: Overlay) -> bool:
     return count > _PART_ROWS and changes.nbytes < count * _ROW_BYTES_MAX
 
 
-def write_parts(txn: WriteTransaction, changes: Overlay, rests: YieldPoints) -> Overlay:
+def write_parts(txn: WriteTransaction, changes: Overlay, yield_points: YieldPoints) -> Overlay:
     """Returns what `read_parts` would."""
     pending = Overlay(txn)
-    for number, part in enumerate(_split(changes, rests)):
+    for number, part in enumerate(_split(changes, yield_points)):
         key = _PREFIX + number.to_bytes(4, "big")
         txn.put(Table.META, key, seal(key, zlib.compress(pack_large(part), 1)))
         _add(pending, key, part)
@@ -89,10 +89,10 @@ def _add(pending: Overlay, part_key: bytes, part: Sequence[Change]) -> None:
             pending.delete(_TABLES[table], key)
 
 
-def _split(changes: Overlay, rests: YieldPoints) -> Iterator[list[Change]]:
+def _split(changes: Overlay, yield_points: YieldPoints) -> Iterator[list[Change]]:
     part: list[Change] = []
     nbytes = 0
-    for change in _in_order(changes, rests):
+    for change in _in_order(changes, yield_points):
         if len(part) == _PART_ROWS or nbytes >= _PART_BYTES:
             yield part
             part, nbytes = [], 0
@@ -101,14 +101,14 @@ def _split(changes: Overlay, rests: YieldPoints) -> Iterator[list[Change]]:
     yield part
 
 
-def _in_order(changes: Overlay, rests: YieldPoints) -> Iterator[Change]:
+def _in_order(changes: Overlay, yield_points: YieldPoints) -> Iterator[Change]:
     """Sorted, so that a part copies few pages. Deletes come first: they make space, and the old
     rows of a long key would fail verification beside its new ones."""
-    keys = [sort_resting(changes.changed(table), rests) for table in _TABLES]
+    keys = [sort_resting(changes.changed(table), yield_points) for table in _TABLES]
     for is_delete in (True, False):
         for number, table in enumerate(_TABLES):
             for key in keys[number]:
-                rests.step()
+                yield_points.step()
                 value = changes.get(table, key)
                 if (value is None) == is_delete:
                     yield number, key, value

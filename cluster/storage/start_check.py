@@ -12,7 +12,7 @@ from cluster.storage.verified_table import DamagedRange
 
 if TYPE_CHECKING:
     from cluster.storage.lmdb_pages import Tree
-    from cluster.storage.lmdb_trees import Walk
+    from cluster.storage.lmdb_trees import TreeWalker
 
 _log = logging.getLogger(__name__)
 
@@ -22,7 +22,7 @@ _PAGE_COST: Final = 32
 _TELL_EVERY_LEAVES: Final = 1 << 18
 
 
-def check_pages(walk: Walk, budget: int | None) -> list[DamagedRange]:
+def check_pages(walk: TreeWalker, budget: int | None) -> list[DamagedRange]:
     """Returns the ranges of damaged leaves, and raises `CorruptState` for other damage.
 
     Small tables come first. Of one that exceeds the budget only the branches are checked, or only
@@ -55,7 +55,7 @@ def _cost(tree: Tree) -> int:
 
 
 def _check_leaves(
-    walk: Walk, table: Table, tree: Tree, *, reads_values: bool
+    walk: TreeWalker, table: Table, tree: Tree, *, reads_values: bool
 ) -> list[DamagedRange]:
     """A range includes two rows on either side, so that no cursor steps into the damaged leaf."""
     damaged: list[DamagedRange] = []

@@ -41,7 +41,7 @@ _PASSING = (
 class Source:
     """Call `refresh` first. Its methods raise FloError, after attempts for `timeout_ms`."""
 
-    plan: wire.Sources
+    plan: wire.BackupSources
 
     def __init__(self, caller: Caller, given: Iterable[Endpoint], timeout_ms: float) -> None:
         self._addresses = Addresses(caller, given)

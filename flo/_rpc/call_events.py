@@ -12,7 +12,7 @@ from flo.wire.messages.core import KvGet, Result
 from flo.wire.status import Reason
 
 
-class CallWatch:
+class CallReporter:
     """Only created if there is an observer or tracer, since it makes each call more expensive."""
 
     def __init__(self, reporter: Reporter, tracer: CallTracer | None) -> None:

@@ -10,7 +10,7 @@ from typing import Final, TypeVar, cast
 
 from flo._rpc import errors as failures
 from flo._rpc.call import Call, CancellationScope, RepeatedCommits
-from flo._rpc.call_events import CallWatch
+from flo._rpc.call_events import CallReporter
 from flo._rpc.connection import Connection
 from flo._rpc.deadlines import Deadlines
 from flo._rpc.endpoints import Endpoint
@@ -76,7 +76,7 @@ class Caller:
         timeout_ms: Duration,
         retry: RetryPolicy,
         in_flight_max: int,
-        watch: CallWatch | None = None,
+        watch: CallReporter | None = None,
         spawn: Callable[[Callable[[], Coroutine[None, None, None]]], None],
         recovers_takes: bool,
     ) -> None:

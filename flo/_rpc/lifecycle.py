@@ -5,7 +5,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 
-from flo._rpc.call_events import CallWatch
+from flo._rpc.call_events import CallReporter
 from flo._rpc.caller import Caller, timeout_s
 from flo._rpc.connection import Connection
 from flo._rpc.discovery import NodeDiscovery
@@ -45,7 +45,7 @@ class LinkSettings:
     recovers_takes: bool = False
 
 
-class Link:
+class ClusterConnection:
     """The connection to one cluster. Open and close it in the event loop that uses it."""
 
     def __init__(self, settings: LinkSettings) -> None:
@@ -79,7 +79,7 @@ class Link:
             timeout_ms=settings.timeout_ms,
             retry=settings.retry,
             in_flight_max=settings.in_flight_max,
-            watch=CallWatch(reporter, tracer) if watched else None,
+            watch=CallReporter(reporter, tracer) if watched else None,
             spawn=self._spawn,
             recovers_takes=settings.recovers_takes,
         )

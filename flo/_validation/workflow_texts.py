@@ -15,7 +15,7 @@ class DefinitionError(ValidationError, ValueError):
     """The text is no definition. The official SDK raises ValueError for that."""
 
 
-class Heading(NamedTuple):
+class WorkflowHeader(NamedTuple):
     name: str
     version: str
     description: str
@@ -38,18 +38,20 @@ def check_size(source: bytes) -> bytes:
     return source
 
 
-def heading_of(source: bytes) -> Heading:
+def heading_of(source: bytes) -> WorkflowHeader:
     """Raises ValidationError."""
     try:
         document = json.loads(check_size(source), parse_int=str, parse_float=str)
     except (ValueError, RecursionError):
         document = _top_scalars(source)
     fields = document if isinstance(document, dict) else {}
-    texts = [each if isinstance(each := fields.get(key), str) else "" for key in Heading._fields]
+    texts = [
+        each if isinstance(each := fields.get(key), str) else "" for key in WorkflowHeader._fields
+    ]
     for key, text in zip(("name", "version"), texts, strict=False):
         if not text:
             raise DefinitionError(f"the definition has no {key}: {_CHECK}")
-    return Heading(*texts)
+    return WorkflowHeader(*texts)
 
 
 def _top_scalars(source: bytes) -> dict[str, str]:

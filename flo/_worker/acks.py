@@ -16,7 +16,7 @@ from flo.stream_types import StreamID
 from flo.wire.messages import group as group_messages
 from flo.wire.messages import queue as queue_messages
 from flo.wire.messages.core import Body, Result
-from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.outcomes import Outcome, SettleResult
 from flo.wire.routing import stream_home
 
 Key: TypeAlias = int | StreamID
@@ -84,7 +84,7 @@ class Acknowledger:
     async def _settle(
         self, reports: Sequence[Report], timeout_ms: Duration | None
     ) -> tuple[int, ...]:
-        return cast(Settled, await self._send(self._settlement(reports), timeout_ms)).lost
+        return cast(SettleResult, await self._send(self._settlement(reports), timeout_ms)).lost
 
     async def _send(self, body: Body, timeout_ms: Duration | None) -> Result:
         caller = self._caller()

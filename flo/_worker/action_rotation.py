@@ -14,7 +14,7 @@ from flo._worker.priorities import outranked
 from flo._worker.rotation import FunctionRotation
 from flo.action_types import TaskAssignment
 from flo.exceptions import FloError
-from flo.wire.messages.action import ActionAwait, Assignment, Awaited
+from flo.wire.messages.action import ActionAwait, ActionAwaitResult, Assignment
 from flo.wire.messages.run import Lease, RunGet, RunTouch
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.runs.action_runs import id_of
@@ -63,7 +63,9 @@ class ActionRotation:
         with suppress(FloError):  # The usual take tells of it.
             # The node of the usual takes, which knows whether the worker holds a suspect.
             at = self._partition_of(self._actions[0])
-            return cast(Awaited, await self._caller().call(request, partition=at)).assignment
+            return cast(
+                ActionAwaitResult, await self._caller().call(request, partition=at)
+            ).assignment
         return None
 
     async def _keeps(self, run: bytes, rival: bytes, partition: int) -> bool:

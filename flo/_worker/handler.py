@@ -16,7 +16,7 @@ class NotAsyncError(Exception):
     """The handler has returned nothing that can be awaited."""
 
 
-class Ended(NamedTuple):
+class HandlerResult(NamedTuple):
     """How a handler has ended."""
 
     result: Any = None
@@ -27,7 +27,7 @@ class Ended(NamedTuple):
 
 async def run_handler(
     handler: Callable[[], object], limit_s: float | None = None, *, what: str = "the handler"
-) -> Ended:
+) -> HandlerResult:
     """Calls and awaits the handler. Lets an interruption pass, and SystemExit, which ends the
     program. Another CancelledError becomes the cause of a RuntimeError that names `what`."""
     limit = asyncio.timeout(limit_s)
@@ -35,13 +35,17 @@ async def run_handler(
         async with limit:
             with Tracing(is_on=True):
                 work = handler()
-                return Ended(await work) if isawaitable(work) else Ended(error=NotAsyncError())
+                return (
+                    HandlerResult(await work)
+                    if isawaitable(work)
+                    else HandlerResult(error=NotAsyncError())
+                )
     except asyncio.CancelledError as error:
         if is_interruption(error):
             raise
-        return Ended(error=cancelled(what, error))
+        return HandlerResult(error=cancelled(what, error))
     except Exception as error:
-        return Ended(error=error, is_late=limit.expired())
+        return HandlerResult(error=error, is_late=limit.expired())
 
 
 def cancelled(what: str, cause: asyncio.CancelledError) -> RuntimeError:

@@ -9,8 +9,8 @@ from flo._rpc.caller import Caller
 from flo.exceptions import NotFoundError
 from flo.functions._store.gateway import Gateway, name_of_target
 from flo.functions._store.schedules import (
-    Memo,
     ScheduleLocation,
+    ScheduleState,
     StoredSchedule,
     run_of_slot,
     slots_of,
@@ -156,7 +156,7 @@ class ScheduleOperations:
         if stored is None:
             return None
         run, schedule = await place.living_run(), stored.schedule
-        memo = Memo.decode(b"" if run is None else run.memo)
+        memo = ScheduleState.decode(b"" if run is None else run.memo)
         paused = stored.paused or run is None
         last_run = run_of_slot(self._gateway, name, memo.last_ms)
         return ScheduleInfo(

@@ -152,7 +152,7 @@ class Order(IntEnum):
     """Makes a blocked run ready, at first only for the worker that `data` names. Level 15."""
 
 
-class Suspects(IntEnum):
+class CrashedRunFilter(IntEnum):
     """Which runs a take wants. A *suspect* has lost its latest lease, and had failed before or has
     one attempt left. It may be what kills workers, so it should not run beside another one."""
 

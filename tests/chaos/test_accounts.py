@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from bench.chaos.cluster import ChaosCluster, Downtime
-from bench.chaos.histories.deliveries import Evidence
+from bench.chaos.histories.deliveries import CheckCoverage
 from bench.chaos.histories.timing import ONE_CLOCK
-from bench.chaos.loads.queue_accounts import KINDS, Account, Queue
+from bench.chaos.loads.queue_accounts import KINDS, DeliveryHistory, Queue
 from bench.chaos.loads.queues import HISTORY_FILE, Queues, check_enough
 from bench.chaos.result import Check
 from bench.chaos.rounds import Rounds, Settings, TooLittle
@@ -88,12 +88,12 @@ def test_it_has_not_reached_one_that_is_still_stopped(cluster: ChaosCluster) -> 
     assert now <= cluster.earliest(1, now - 1.0) <= time.monotonic()
 
 
-GOOD = Evidence(delivered=100, again=20, certain=90, sure=100)
+GOOD = CheckCoverage(delivered=100, again=20, certain=90, sure=100)
 COUNTS = {"single": 9, "batch": 9, "taken": 9, "acknowledged": 9, "given back": 9}
 
 
-def check_nine_faults(evidence: Evidence = GOOD, counts: Mapping[str, int] = COUNTS) -> None:
-    check_evidence(Account(Queue("queue"), counts=Counter(counts)), evidence, faults=9)
+def check_nine_faults(evidence: CheckCoverage = GOOD, counts: Mapping[str, int] = COUNTS) -> None:
+    check_evidence(DeliveryHistory(Queue("queue"), counts=Counter(counts)), evidence, faults=9)
 
 
 def test_enough_is_enough() -> None:

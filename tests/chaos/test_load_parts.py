@@ -19,11 +19,11 @@ from bench.chaos.loads import keys
 from bench.chaos.loads.callers import Caller
 from bench.chaos.loads.key_traffic import UNKNOWN_MAX, Traffic, padded, unpadded
 from bench.chaos.loads.pacer import Pacer
-from bench.chaos.loads.queue_accounts import Account, Item, Queue, Stream
+from bench.chaos.loads.queue_accounts import DeliveryHistory, Item, Queue, Stream
 from bench.chaos.loads.queue_verdict import store, timing_of
 from bench.chaos.loads.queues import targets_in
 from bench.chaos.loads.worker_load import WorkerLoad
-from bench.chaos.meter import Meter
+from bench.chaos.meter import ThroughputMeter
 from bench.chaos.rounds import TooLittle
 from flo import BadRequestError, UnavailableError
 from flo.wire.routing import partition_of
@@ -39,7 +39,7 @@ async def answer(result):
 
 
 async def test_a_caller_tells_what_became_of_a_call():
-    meter = Meter()
+    meter = ThroughputMeter()
     caller = Caller(None, meter=meter, load="some")
     errors = [UnavailableError("no", outcome=each) for each in ("not_applied", "unknown")]
     ended = [await caller.ended(answer(each)) for each in (7, *errors)]
@@ -106,7 +106,7 @@ async def test_a_cancelled_call_may_have_taken_effect():
     def hang(*_, **__):
         return asyncio.Event().wait()
 
-    account = Account(SimpleNamespace(add=hang, give=hang))
+    account = DeliveryHistory(SimpleNamespace(add=hang, give=hang))
     for call in (
         account.add(Caller(None), [b"a"], 0),
         account.give(Caller(None), [Item((1,), b"a", 1, 0)], done=False),
@@ -130,7 +130,7 @@ def test_the_queues_lie_in_different_partitions(partitions, queues, streams):
 
 
 def test_the_timing_follows_from_the_cluster(tmp_path):
-    accounts, clocks = [Account(Queue("queue"))], Clocks(tmp_path, [1])
+    accounts, clocks = [DeliveryHistory(Queue("queue"))], Clocks(tmp_path, [1])
     assert not timing_of(accounts, None, is_local=False).has_own_clock
     assert not timing_of(accounts, clocks, is_local=True).unsteady
     clocks.set(1, 60)
@@ -139,7 +139,7 @@ def test_the_timing_follows_from_the_cluster(tmp_path):
 
 
 def test_leases_are_trusted_less_when_the_clock_of_this_machine_was_set():
-    account = Account(Queue("queue"))
+    account = DeliveryHistory(Queue("queue"))
     account.clock_offset_s -= 100
     timing = timing_of([account], None, is_local=True)
     assert timing.slack_s > 99 + ONE_CLOCK.slack_s
@@ -147,7 +147,7 @@ def test_leases_are_trusted_less_when_the_clock_of_this_machine_was_set():
 
 
 def test_a_history_is_stored_as_strict_json(tmp_path):
-    account = Account(Queue("queue"))
+    account = DeliveryHistory(Queue("queue"))
     account.history.added.append(Added(1.5, NEVER_ANSWERED, Outcome.UNKNOWN, (b"a\xff",)))
     store(tmp_path / "history", [account], Timing.with_jumps([(1, math.inf)], 60))
     timing, call = map(json.loads, (tmp_path / "history").read_text().splitlines())

@@ -7,7 +7,7 @@ import signal
 from random import Random
 
 from bench.chaos.loads.callers import Caller
-from bench.chaos.loads.queue_accounts import Account, Queue, Stream, Target
+from bench.chaos.loads.queue_accounts import DeliveryHistory, Queue, Stream, Target
 from bench.chaos.loads.queue_load import Traffic
 from bench.chaos.loads.queue_verdict import collect, judge_traffic, reading
 from bench.harness.cluster_view import leaders_of
@@ -22,7 +22,7 @@ _PATIENT_MS, _HASTY_MS = 30_000, 50
 """Time-outs of clients. The hasty one is often left without a response while nobody leads."""
 
 
-async def kill_leader(cluster: LocalCluster, account: Account, load: Traffic) -> None:
+async def kill_leader(cluster: LocalCluster, account: DeliveryHistory, load: Traffic) -> None:
     """kill -9 of the node that leads where the account is; it comes back after a while."""
     home = stream_home(account.target.name.encode())
     partition = partition_of(_DEFAULT_NAMESPACE, home, cluster.partitions)

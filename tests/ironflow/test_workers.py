@@ -203,7 +203,7 @@ def test_an_overloaded_cluster_has_the_worker_report_again(poller, monkeypatch):
     [([0, 1], 120), ([0, 1, 2], 10), ([0, 5, 10], 20), ([0, 25, 25], 100), ([0, 50, 100], 120)],
 )
 async def test_a_lease_fits_the_heartbeats(beats, lease_s):
-    feed = feeds.Feed(None, None, b"w")
+    feed = feeds.WorkerTaskFeed(None, None, b"w")
     feed._loop = SimpleNamespace(time=iter(beats).__next__)
     for _ in beats:
         feed.beat()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from flo.wire import Body, Deleted, Done, Result
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
@@ -136,7 +136,8 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
         st.builds(EnqueuedBatch, st.tuples(_U64, _U64), st.just(())),
     ),
     st.tuples(
-        st.just(QueueSettle(b"default", b"q", ())), st.builds(Settled, st.lists(_U32).map(tuple))
+        st.just(QueueSettle(b"default", b"q", ())),
+        st.builds(SettleResult, st.lists(_U32).map(tuple)),
     ),
     st.tuples(st.just(QueueSetRetries(b"default", b"q", Retries())), st.just(Done())),
     st.tuples(st.just(QueueDlqRequeueAfter(b"default", b"q")), st.builds(Purged, _U64)),

@@ -184,9 +184,9 @@ _OF_WORKFLOWS = {
 
 EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
     *[st.tuples(st.just(body), results) for body, results in _OF_WORKFLOWS.items()],
-    st.tuples(st.just(_AWAIT), st.builds(action.Awaited, maybe(_ASSIGNMENT))),
+    st.tuples(st.just(_AWAIT), st.builds(action.ActionAwaitResult, maybe(_ASSIGNMENT))),
     st.tuples(st.just(_STATUS), st.builds(action.ActionRun, *_RUN)),
-    st.tuples(st.just(_INVOCATION), st.builds(action.Invoked, NAME)),
+    st.tuples(st.just(_INVOCATION), st.builds(action.ActionInvoked, NAME)),
     st.tuples(
         st.just(action.ActionList(b"n")), st.builds(action.ActionPage, _ACTIONS, maybe(NAME))
     ),

@@ -58,7 +58,7 @@ from flo.wire.messages.group import (
     GroupSummary,
     SettledRecord,
 )
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from flo.wire.messages.queue import Purged
 
 NS, S, G, C = b"default", b"events", b"g", b"w1"
@@ -219,7 +219,7 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
     ),
     st.tuples(
         st.just(GroupSettle(NS, S, G, b"", ())),
-        st.builds(Settled, st.lists(_U32, max_size=20).map(tuple)),
+        st.builds(SettleResult, st.lists(_U32, max_size=20).map(tuple)),
     ),
     st.tuples(st.just(GroupDlqList(NS, S, G)), st.builds(Claimed, _RECORDS, _NEXT)),
     st.tuples(st.just(GroupDlqPurge(NS, S, G)), st.builds(Purged, _U64)),

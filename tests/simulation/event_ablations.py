@@ -12,7 +12,7 @@ from cluster.primitives.runs import event_listeners, flow_control, steps
 from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._store import system_keys as _system
 from flo.functions._store.events import CURSOR, TRIGGERS
-from flo.functions._store.schedules import Memo
+from flo.functions._store.schedules import ScheduleState
 from flo.wire.messages.engine_terms import EventWait
 from flo.wire.messages.run_ids import new_id
 from tests.simulation.ablations import SwitchOff
@@ -92,7 +92,7 @@ def ids_of_slots_are_not_derived(patch: pytest.MonkeyPatch) -> None:
 
 def served_slots_are_forgotten(patch: pytest.MonkeyPatch) -> None:
     """Derived ids mask this while the runs are kept, so it shows in the accepted reports."""
-    patch.setattr(Memo, "has", lambda *_: False)
+    patch.setattr(ScheduleState, "has", lambda *_: False)
 
 
 def missed_slots_are_dropped(patch: pytest.MonkeyPatch) -> None:

@@ -14,7 +14,7 @@ from flo import App
 
 if TYPE_CHECKING:
     from flo.functions._store.event_records import Event
-    from flo.functions._store.schedules import Memo
+    from flo.functions._store.schedules import ScheduleState
     from flo.functions.run_types import Emitted
     from flo.wire.messages.run import Step
 
@@ -107,7 +107,7 @@ class Serving(NamedTuple):
     now_ms: int
     """By the engine's clock."""
     run: bytes | None
-    memo: Memo
+    memo: ScheduleState
     span: Span
     has_skipped: bool
 

@@ -16,7 +16,7 @@ from flo.functions._runtime.journal import Journal, TaskOutcome
 from flo.functions._store.event_records import Event, listen_of
 from flo.functions._store.followers import FollowerEntry, stream_slot
 from flo.functions._store.gateway import Gateway
-from flo.functions._store.schedules import Memo, Schedule, set_schedule
+from flo.functions._store.schedules import Schedule, ScheduleState, set_schedule
 from flo.functions._store.triggers import StreamTrigger, set_stream_trigger
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine import EngineTake, SystemRead
@@ -276,9 +276,12 @@ async def _serve_schedule(ledger: EventLedger, program: Program, turn: TaskConte
     span = Span(ledger.tick())
     report = await schedules.serve(turn._replace(gateway=gateway))
     if report.memo is not None:
-        function, memo = turn.task.function.removeprefix(SCHEDULE), Memo.decode(report.memo)
+        function, memo = (
+            turn.task.function.removeprefix(SCHEDULE),
+            ScheduleState.decode(report.memo),
+        )
         run = next((each.run for each in report.posts if isinstance(each, wire.RunStart)), None)
-        has_skipped = memo.skipped > Memo.decode(turn.task.memo or turn.task.input).skipped
+        has_skipped = memo.skipped > ScheduleState.decode(turn.task.memo or turn.task.input).skipped
         ledger.servings.append(Serving(function, readings[0], run, memo, span, has_skipped))
     await turn.gateway.write(report, slot_of_id(report.run))
     span.answered = ledger.tick()

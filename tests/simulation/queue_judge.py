@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
+    CheckCoverage,
     Deliveries,
-    Evidence,
     Returned,
     Taken,
     judge_deliveries,
@@ -18,7 +18,7 @@ from bench.chaos.histories.operations import Outcome
 from cluster.primitives.queue.dedup import DEDUP_MS
 from flo.wire.messages import queue as wire
 from flo.wire.messages.outcomes import Outcome as Report
-from flo.wire.messages.outcomes import Settled
+from flo.wire.messages.outcomes import SettleResult
 from tests.simulation.queue_clients import EXTEND_MS
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ class _Message(NamedTuple):
     sequence: int
 
 
-def judge_queue(account: Account, dead: Iterable[wire.QueueMessage]) -> Evidence:
+def judge_queue(account: Account, dead: Iterable[wire.QueueMessage]) -> CheckCoverage:
     """Checks that nothing is lost, invented, duplicated, leased twice at once, or delivered out of
     order."""
     history = Deliveries(added=_added(account))
@@ -118,7 +118,7 @@ def _reported(
     call: AccountCall, settle: wire.QueueSettle, outcomes: tuple[Report, ...]
 ) -> list[int]:
     """The messages with these outcomes whose reports may have counted."""
-    lost = call.said.lost if isinstance(call.said, Settled) else ()
+    lost = call.said.lost if isinstance(call.said, SettleResult) else ()
     return [
         item.sequence
         for place, item in enumerate(settle.items)

@@ -14,7 +14,7 @@ from cluster.primitives.kv.layouts import INCR
 from cluster.primitives.table import RULES
 from cluster.state.checksum import seal, unseal
 from cluster.state.commands import Result
-from cluster.state.machine import Rules
+from cluster.state.machine import OperationHandlers
 from cluster.state.store import Table
 
 _KEY = b"simulated"
@@ -27,7 +27,7 @@ class Release(NamedTuple):
     """What a release supports."""
 
     levels: Sequence[Level]
-    rules: Rules
+    rules: OperationHandlers
 
     @property
     def newest_level(self) -> int:

@@ -11,7 +11,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.core import KvPut
 from flo.wire.messages.kv import TxnBegin, TxnBegun
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import Define, Next, RunState, StepKind, StepStatus, Suspects
+from flo.wire.run_terms import CrashedRunFilter, Define, Next, RunState, StepKind, StepStatus
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.run_ledger import BRIEF, FUNCTIONS, JOB, LABEL, MESSAGES, LedgerClient
 
@@ -150,14 +150,16 @@ class RunWorker(Caller):
         elif self._stalled and rng.random() < _RETURNS:
             self.held.append(self._stalled.pop(0))
         if not self.held:
-            suspects = rng.choice((*[Suspects.TOO] * 10, *Suspects))
+            suspects = rng.choice((*[CrashedRunFilter.TOO] * 10, *CrashedRunFilter))
             return self.take(rng.choice(self.ledger.partitions), rng.choice(_WAITS_MS), suspects)
         if rng.random() < _TOUCHES:
             return self._touch(slot_of_id(self.held[0].task.run))
         is_job = self.held[0].task.function in (JOB, BRIEF)
         return self.report(self.held[0], rng.choice(_NEXT_OF_JOBS if is_job else _NEXT))
 
-    def take(self, slot: int, wait_ms: int, suspects: Suspects = Suspects.TOO) -> RunCall:
+    def take(
+        self, slot: int, wait_ms: int, suspects: CrashedRunFilter = CrashedRunFilter.TOO
+    ) -> RunCall:
         limit = self.rng.choice((1, 2, 3))
         body = wire.RunTake(NAMESPACE, slot, self.served, self.name, limit, self.labels)
         return self.made(body._replace(suspects=suspects.value, wait_ms=wait_ms), slot)

@@ -88,7 +88,7 @@ class Deliveries:
                 yield each.added_at - min(added.end, each.end), each.added_at - added.start
 
 
-class Evidence(NamedTuple):
+class CheckCoverage(NamedTuple):
     """How much a verdict rests on."""
 
     delivered: int
@@ -104,7 +104,7 @@ class Evidence(NamedTuple):
 
 def judge_deliveries(
     history: Deliveries, timing: Timing = ONE_CLOCK, *, drained: bool = True
-) -> Evidence:
+) -> CheckCoverage:
     """Judges a queue, or a group, that was drained: there is nothing left to take.
 
     Nothing is lost, invented or doubled; batches are whole; nothing that was acknowledged in time
@@ -136,7 +136,7 @@ def judge_deliveries(
         leases = _Leases(since, deliveries, returned[place], timing)
         certain += leases.check()
         sure += leases.count_sure()
-    return Evidence(len(found), len(history.taken) - len(found), certain, sure)
+    return CheckCoverage(len(found), len(history.taken) - len(found), certain, sure)
 
 
 def judge_log(added: Sequence[Added], log: Sequence[Stored]) -> None:
@@ -310,7 +310,7 @@ class _Leases:
         return bool(acknowledged)
 
     def count_sure(self) -> int:
-        """See `Evidence.sure`."""
+        """See `CheckCoverage.sure`."""
         return sum(self._earliest_end(each) > each.end for each in self._taken)
 
     def _check_gone(self, one: Taken, other: Taken) -> None:

@@ -10,7 +10,7 @@ from typing import Generic, NamedTuple, TypeVar
 from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.histories.deliveries import NEVER_ANSWERED
 from bench.chaos.histories.operations import Outcome
-from bench.chaos.meter import Meter
+from bench.chaos.meter import ThroughputMeter
 from bench.chaos.waiting import EXPECTED, PATIENCE_S
 from flo import FloClient
 
@@ -41,7 +41,7 @@ class Caller(NamedTuple):
     client: FloClient
     earliest: Callable[[float], float] = _as_asked
     """The earliest moment at which a call may have reached a node: from its start, at its end."""
-    meter: Meter | None = None
+    meter: ThroughputMeter | None = None
     load: str = ""
     """The name under which the meter counts its calls."""
 
@@ -74,7 +74,7 @@ class Caller(NamedTuple):
 
 @asynccontextmanager
 async def open_callers(
-    subject: ClusterUnderTest, meter: Meter | None = None, load: str = ""
+    subject: ClusterUnderTest, meter: ThroughputMeter | None = None, load: str = ""
 ) -> AsyncGenerator[list[Caller]]:
     """A patient one, a hasty one, and one for each entrance, which reaches that one alone."""
     reach = subject.reach

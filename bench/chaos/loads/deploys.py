@@ -24,7 +24,7 @@ _LOOK_S = 0.1
 
 
 class Deploys:
-    """The `Fleet` of a run. `calls` has its callers before `work` begins."""
+    """The `WorkerFleet` of a run. `calls` has its callers before `work` begins."""
 
     def __init__(self, scene: LoadContext, calls: RetryingCaller, rng: Random) -> None:
         self._scene, self._calls, self._rng = scene, calls, rng

@@ -27,7 +27,7 @@ _GIVES_UP = 0.5
 """How often an emit without a response is not repeated."""
 
 
-class Ledger:
+class PostedLines:
     """The lines that runs have posted, as far as they were read."""
 
     def __init__(self) -> None:
@@ -61,14 +61,14 @@ class Ledger:
             self.written_at[book] = time.monotonic()
 
 
-class Customers:
+class SimulatedCustomers:
     """The five kinds of stories, and what their clients were told."""
 
     def __init__(self, shop: ShopApps, calls: RetryingCaller, rng: Random) -> None:
         self._shop = shop
         self._calls = calls
         self._rng = rng
-        self.ledger = Ledger()
+        self.ledger = PostedLines()
         self.stories = (self.place, self.pay, self.withdraw, self.approve, self.arrive)
         self.told: defaultdict[str, list[str]] = defaultdict(list)
         """What was acknowledged, by the name of the event, stream or workflow."""

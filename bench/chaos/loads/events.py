@@ -21,7 +21,7 @@ from bench.chaos.loads import event_app
 from bench.chaos.loads.callers import open_callers
 from bench.chaos.loads.event_app import ARRIVALS, LEDGER, ShopApps
 from bench.chaos.loads.event_slots import ScheduleSlots
-from bench.chaos.loads.event_traffic import Customers
+from bench.chaos.loads.event_traffic import SimulatedCustomers
 from bench.chaos.loads.run_calls import OVERDUE_S, RetryingCaller, ScenarioRunner, StreamTail
 from bench.chaos.loads.run_workers import Workers
 from bench.chaos.loads.stored_runs import check_unused, read_copies, unfinished, wait_for_posts
@@ -55,7 +55,7 @@ class Events(Load):
         self._shop = ShopApps(scene.cluster.reach.namespace, *sizes)
         self._calls = RetryingCaller(self.rng)
         self._stories = ScenarioRunner(self.rng)
-        self._customers = Customers(self._shop, self._calls, self.rng)
+        self._customers = SimulatedCustomers(self._shop, self._calls, self.rng)
         self._ledger = self._customers.ledger
         self._workers = Workers(scene, self.name, self.rng, [event_app.__name__, *map(str, sizes)])
         self._tails = StreamTail(_EVENTS), StreamTail(ARRIVALS)

@@ -90,7 +90,7 @@ def clock_offset_s() -> float:
 
 
 @dataclass
-class Account:
+class DeliveryHistory:
     """One target and all that happened to it."""
 
     target: Target

@@ -14,7 +14,7 @@ from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.queue_accounts import (
     BLOCK_MS,
     KINDS,
-    Account,
+    DeliveryHistory,
     Item,
     Queue,
     Stream,
@@ -77,7 +77,7 @@ class Traffic:
 
     def __init__(self, targets: Sequence[Target], rng: Random) -> None:
         self.streams = [target for target in targets if isinstance(target, Stream)]
-        self.accounts = [Account(target) for target in targets]
+        self.accounts = [DeliveryHistory(target) for target in targets]
         self.readers = [
             Reader(stream.name, partition) for stream in self.streams for partition in (None, 1)
         ]
@@ -112,7 +112,9 @@ class Traffic:
                 for account in self.accounts:
                     account.room.set()
 
-    def _start(self, group: asyncio.TaskGroup, callers: Sequence[Caller], account: Account) -> None:
+    def _start(
+        self, group: asyncio.TaskGroup, callers: Sequence[Caller], account: DeliveryHistory
+    ) -> None:
         for number, caller in enumerate(callers):
             name = f"{account.target.name} client-{number}"
             pacer = self._steady if number else self._eager[account.target.name]
@@ -122,7 +124,7 @@ class Traffic:
         if isinstance(account.target, Queue):
             group.create_task(self._hold(callers[0], account))
 
-    def account_of(self, name: str) -> Account:
+    def account_of(self, name: str) -> DeliveryHistory:
         """The one of a queue or stream."""
         return next(account for account in self.accounts if account.target.name == name)
 
@@ -153,7 +155,9 @@ class Traffic:
             counts = {each.target.name: dict(each.counts) for each in self.accounts}
             raise AssertionError(f"{error}: {counts}") from error
 
-    async def _produce(self, caller: Caller, account: Account, name: str, pacer: Pacer) -> None:
+    async def _produce(
+        self, caller: Caller, account: DeliveryHistory, name: str, pacer: Pacer
+    ) -> None:
         number = 0
         while not self._closing:
             await account.room.wait()
@@ -164,7 +168,7 @@ class Traffic:
             await pacer.pause(self._pause_s)
 
     async def _consume(
-        self, caller: Caller, account: Account, consumer: str, block_ms: int, pacer: Pacer
+        self, caller: Caller, account: DeliveryHistory, consumer: str, block_ms: int, pacer: Pacer
     ) -> None:
         rng = self._rng
         while not self._closing:
@@ -181,7 +185,7 @@ class Traffic:
         """In the end everything is acknowledged, as the drain would wait for each lease."""
         return 1.0 if self._closing else self._rng.random()
 
-    async def _hold(self, caller: Caller, account: Account) -> None:
+    async def _hold(self, caller: Caller, account: DeliveryHistory) -> None:
         """Other leases are too short to tell whether a new leader has kept them."""
         held: deque[Item] = deque()
         while not self._closing:

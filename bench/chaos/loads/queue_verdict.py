@@ -11,7 +11,7 @@ from bench.chaos.clocks import Clocks
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
-    Evidence,
+    CheckCoverage,
     Returned,
     Stored,
     Taken,
@@ -23,7 +23,7 @@ from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.operations import Outcome
 from bench.chaos.histories.timing import CLOCKS_S, ONE_CLOCK, Timing
 from bench.chaos.loads.callers import Caller
-from bench.chaos.loads.queue_accounts import Account, Stream, clock_offset_s
+from bench.chaos.loads.queue_accounts import DeliveryHistory, Stream, clock_offset_s
 from bench.chaos.loads.queue_load import Reader, Traffic
 from bench.chaos.waiting import eventually
 from flo import FloClient
@@ -62,7 +62,7 @@ async def collect(traffic: Traffic, callers: Sequence[Caller]) -> list[Log]:
     return [await _read(traffic, stream, callers[0]) for stream in traffic.streams]
 
 
-async def _finish(account: Account, callers: Sequence[Caller]) -> None:
+async def _finish(account: DeliveryHistory, callers: Sequence[Caller]) -> None:
     for number, caller in enumerate(callers):
 
         async def has_added(number: int = number, caller: Caller = caller) -> bool:
@@ -86,9 +86,9 @@ async def _read(traffic: Traffic, stream: Stream, caller: Caller) -> Log:
 
 def judge_traffic(
     traffic: Traffic, logs: Sequence[Log] | None, timing: Timing = ONE_CLOCK
-) -> dict[str, Evidence]:
+) -> dict[str, CheckCoverage]:
     """By target. Without what `collect` gives, what is missing says nothing. Raises Violation."""
-    found: dict[str, Evidence] = {}
+    found: dict[str, CheckCoverage] = {}
     name = ""
     try:
         for account in traffic.accounts:
@@ -104,7 +104,9 @@ def judge_traffic(
     return found
 
 
-def timing_of(accounts: Sequence[Account], clocks: Clocks | None, *, is_local: bool) -> Timing:
+def timing_of(
+    accounts: Sequence[DeliveryHistory], clocks: Clocks | None, *, is_local: bool
+) -> Timing:
     """Leaders on this machine have the judge's clock, unless somebody has set that meanwhile."""
     moved_s = max(abs(clock_offset_s() - each.clock_offset_s) for each in accounts)
     if clocks is not None and clocks.unsteady:
@@ -120,7 +122,7 @@ def timing_of(accounts: Sequence[Account], clocks: Clocks | None, *, is_local: b
     return replace(timing, slack_s=timing.slack_s + moved_s, has_own_clock=False)
 
 
-def store(path: Path, accounts: Sequence[Account], timing: Timing) -> None:
+def store(path: Path, accounts: Sequence[DeliveryHistory], timing: Timing) -> None:
     """As JSON lines: first what is assumed of clocks, then each call and each delivery."""
     encode = json.JSONEncoder(separators=(",", ":"), default=_as_text).encode
     with path.open("w") as file:

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable
 from itertools import count
 
-from bench.chaos.histories.deliveries import Evidence
+from bench.chaos.histories.deliveries import CheckCoverage
 from bench.chaos.histories.timing import Timing
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.callers import open_callers
@@ -34,7 +34,7 @@ class Queues(Load):
         super().__init__(scene)
         targets = targets_in(scene.cluster.reach.namespace, scene.cluster.partitions)
         self.traffic = Traffic(targets, self.rng)
-        self.evidence: dict[str, Evidence] = {}
+        self.evidence: dict[str, CheckCoverage] = {}
         """By target, once it is judged."""
         self._worked = (WorkerLoad("worked-queue", self.rng), WorkerLoad("worked-stream", self.rng))
         self._flows = RestartFlows(scene.rounds)
@@ -71,7 +71,7 @@ class Queues(Load):
         if not has_ended:
             return []
         counts = sum((account.counts for account in accounts), Counter[str]())
-        evidence = Evidence(*map(sum, zip(*self.evidence.values(), strict=True)))
+        evidence = CheckCoverage(*map(sum, zip(*self.evidence.values(), strict=True)))
         check_enough(counts, evidence, timing)
         if not all(each.certain for each in self._worked):
             raise TooLittle("the workers received no messages: let the run last longer")
@@ -97,7 +97,7 @@ class Queues(Load):
 
 
 def _of_deliveries(
-    counts: Counter[str], evidence: Evidence, timing: Timing
+    counts: Counter[str], evidence: CheckCoverage, timing: Timing
 ) -> list[tuple[str, str]]:
     return [
         (
@@ -122,7 +122,7 @@ def _of_deliveries(
     ]
 
 
-def check_enough(counts: Counter[str], evidence: Evidence, timing: Timing) -> None:
+def check_enough(counts: Counter[str], evidence: CheckCoverage, timing: Timing) -> None:
     """Raises TooLittle if a claim would rest on nothing."""
     for kind in KINDS:
         if not counts[kind]:

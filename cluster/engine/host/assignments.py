@@ -6,7 +6,7 @@ from cluster.findings.cluster_view import ENGINE_DOWN
 from cluster.levels import ENGINE
 from cluster.primitives.runs.system import needs_engine
 from cluster.primitives.runs.taking import engine_finds
-from flo.wire.run_terms import Suspects
+from flo.wire.run_terms import CrashedRunFilter
 
 if TYPE_CHECKING:
     from cluster.assembly.core import NodeAssembly
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
     from cluster.upkeep.reports import Reports
 
-_SUSPECTS_ONLY: Final = (b"", b"", 1, int(Suspects.ONLY))
+_SUSPECTS_ONLY: Final = (b"", b"", 1, int(CrashedRunFilter.ONLY))
 _READS_PER_LOOK: Final = 32
 """A node with more replicas reads them in turns."""
 

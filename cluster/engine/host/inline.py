@@ -29,7 +29,7 @@ _HERE = Endpoint("localhost", 9000)
 logger = logging.getLogger("flo.engine")
 
 
-class _Requests:
+class _TrackingRunner:
     """Implements `RequestRunner`, and notes whether the engine does anything but wait."""
 
     def __init__(self, router: "RequestRunner") -> None:
@@ -60,7 +60,7 @@ class InlineEngine:
 
     def __init__(self, site: "NodeInfo") -> None:
         self._site = site
-        self._requests = _Requests(site.router)
+        self._requests = _TrackingRunner(site.router)
         self._assignment = PartitionAssignment()
         self._engine: Engine | None = None
         self._ending: str | None = None

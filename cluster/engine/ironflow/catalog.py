@@ -17,7 +17,7 @@ ONE_RIGHT = (
 _PART = re.compile(r"\{[^}]*\}")
 
 
-class Area(NamedTuple):
+class ApiArea(NamedTuple):
     name: str
     calls: tuple[str, ...]
     """Methods as "IronflowService/GetRun", and routes as "GET /api/v1/runs"."""
@@ -37,8 +37,8 @@ def _groups(names: str) -> list[str]:
     return [f"{ANY} /api/v1/{name}" for name in names.split()]
 
 
-def _area(name: str, *calls: list[str], instead: str = "") -> Area:
-    return Area(name, tuple(call for each in calls for call in each), instead)
+def _area(name: str, *calls: list[str], instead: str = "") -> ApiArea:
+    return ApiArea(name, tuple(call for each in calls for call in each), instead)
 
 
 AREAS = (
@@ -238,7 +238,7 @@ AREAS = (
 
 
 def call_of(route: Route) -> str:
-    """As `Area.calls` has it."""
+    """As `ApiArea.calls` has it."""
     if isinstance(route, RestRoute):
         return f"{route.verb} {route.pattern}"
     return (
@@ -248,7 +248,7 @@ def call_of(route: Route) -> str:
     )
 
 
-def missing(routes: Iterable[Route]) -> dict[str, Area]:
+def missing(routes: Iterable[Route]) -> dict[str, ApiArea]:
     """The calls that have no handler. The names of a pattern's parts do not count."""
     served = {_PART.sub("{}", call_of(route)) for route in routes}
     return {

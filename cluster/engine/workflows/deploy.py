@@ -25,7 +25,7 @@ from flo.wire.messages.engine import FunctionRule, SystemChange, SystemRead, Sys
 from flo.wire.messages.engine_terms import DEPLOY, ENGINE, system_key
 from flo.wire.messages.run import FunctionList, Functions, RunReport
 from flo.wire.messages.run_rules import Rules, Settings
-from flo.wire.messages.workflow_terms import Deployment, Verb, Version, program_key
+from flo.wire.messages.workflow_terms import DeployAction, Deployment, Version, program_key
 from flo.wire.run_terms import Define, Next
 
 SETTINGS = Settings(attempts=5, lease_ms=10_000, backoff_max_ms=10_000, task_ms=60_000)
@@ -51,7 +51,7 @@ async def serve(work: TaskContext) -> RunReport:
         return work.report(Next.COMPLETE, output=message, outcome=terms.REFUSED)
     workflow = _Workflow(work.gateway, deployment.name)
     shown = deployment.name.decode(errors="surrogateescape")
-    if deployment.verb == Verb.CREATE:
+    if deployment.verb == DeployAction.CREATE:
         # The loop, which may be a node's, continues while a large text is read.
         program, stored, mistakes = await asyncio.to_thread(parse, deployment.source, shown)
         if program is None:
@@ -64,7 +64,7 @@ async def serve(work: TaskContext) -> RunReport:
         if not await workflow.permits(deployment.source, program):
             return work.report(Next.COMPLETE, output=_NOT_PERMITTED, outcome=terms.REFUSED)
         await workflow.create(deployment.source, program, stored)
-    elif not await workflow.switch(disabled=deployment.verb == Verb.DISABLE):
+    elif not await workflow.switch(disabled=deployment.verb == DeployAction.DISABLE):
         output = f"there is no workflow {shown!r}: see `flo workflow list-definitions`".encode()
         return work.report(Next.COMPLETE, output=output, outcome=terms.UNKNOWN)
     await workflow.set_starters()
@@ -77,7 +77,7 @@ def _deployment(data: bytes) -> Deployment | None:
         verb, name, source = msgpack.unpackb(data)
         if isinstance(name, bytes) and isinstance(source, bytes):
             is_name = 0 < len(name) <= terms.WORKFLOW_NAME_BYTES_MAX and 0 not in name
-            return Deployment(Verb(verb), name, source) if is_name else None
+            return Deployment(DeployAction(verb), name, source) if is_name else None
     except (ValueError, TypeError):
         pass
     return None

@@ -16,11 +16,11 @@ _ROOTS = ("input", "steps", "flo")
 _FLO = {"run_id": "run_id", "runId": "run_id", "timestamp": "timestamp"}
 
 
-class _Pairs(list[tuple[str, object]]):
+class _JsonObjectPairs(list[tuple[str, object]]):
     """A JSON object, with the keys that it repeats."""
 
 
-class _Digits(str):
+class _JsonNumberText(str):
     """A JSON number as it was written."""
 
     __slots__ = ()
@@ -106,9 +106,9 @@ class Templates:
         try:
             value = json.loads(
                 text,
-                object_pairs_hook=_Pairs,
-                parse_int=_Digits,
-                parse_float=_Digits,
+                object_pairs_hook=_JsonObjectPairs,
+                parse_int=_JsonNumberText,
+                parse_float=_JsonNumberText,
                 parse_constant=_refuse,
             )
             return _node_of(value, node, DEPTH_MAX)
@@ -127,7 +127,7 @@ def _refuse(word: str) -> None:
 def _node_of(value: object, at: Node, room: int) -> Node:
     if not room:
         raise RecursionError
-    if isinstance(value, _Pairs):
+    if isinstance(value, _JsonObjectPairs):
         entries = {key: (at, _node_of(each, at, room - 1)) for key, each in value}
         if len(entries) < len(value):
             raise ValueError("an object repeats a key")
@@ -135,7 +135,7 @@ def _node_of(value: object, at: Node, room: int) -> Node:
     if isinstance(value, list):
         return Node(at.line, at.column, [_node_of(each, at, room - 1) for each in value])
     if isinstance(value, str):
-        return Node(at.line, at.column, value, is_plain=isinstance(value, _Digits))
+        return Node(at.line, at.column, value, is_plain=isinstance(value, _JsonNumberText))
     return Node(at.line, at.column, json.dumps(value), is_plain=True)
 
 

@@ -36,7 +36,7 @@ from cluster.state.fields import (
 from flo.wire.limits import GROUP_NAME_BYTES_MAX, READ_LIMIT_MAX
 from flo.wire.messages import group as wire
 from flo.wire.messages.group import GroupMode
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from flo.wire.messages.queue import Purged
 from flo.wire.messages.stream import Records, StreamId
 from flo.wire.tuples import build
@@ -157,7 +157,7 @@ def _settle_arguments(body: wire.GroupSettle) -> Arguments:
 
 
 def _settled(result: Result) -> WireResult:
-    return build(Settled, (tuple(cast("Iterable[int]", result[1])),))
+    return build(SettleResult, (tuple(cast("Iterable[int]", result[1])),))
 
 
 def _retries_arguments(body: wire.GroupSetRetries) -> Arguments:

@@ -28,7 +28,7 @@ from flo.wire.limits import (
 )
 from flo.wire.messages import queue as wire
 from flo.wire.messages.core import Deleted, Done
-from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.outcomes import Outcome, SettleResult
 from flo.wire.messages.queue import DELIVERY_CONSUME, DELIVERY_LEASE
 from flo.wire.tuples import build
 
@@ -140,7 +140,7 @@ def _message(row: tuple[Any, ...]) -> wire.QueueMessage:
 
 
 def _settled(result: Result) -> WireResult:
-    return build(Settled, (tuple(cast("Iterable[int]", result[1])),))
+    return build(SettleResult, (tuple(cast("Iterable[int]", result[1])),))
 
 
 def _purged(result: Result) -> WireResult:

@@ -19,7 +19,7 @@ from cluster.primitives.objects import object_key
 from cluster.state.packing import pack, unpack
 from flo.wire.messages.engine_terms import MARK
 from flo.wire.messages.run_rules import CancelOn, Rules, Settings, row_of_rules
-from flo.wire.run_terms import LABEL_SETS_MAX, RunState, Suspects
+from flo.wire.run_terms import LABEL_SETS_MAX, CrashedRunFilter, RunState
 
 if TYPE_CHECKING:
     from cluster.primitives.runs.record import Run
@@ -29,8 +29,8 @@ _INVERTED: Final = bytes(range(255, -1, -1))
 _ACTION: Final = b"a"
 """The kind of a function that any worker may serve."""
 _BLOCKED: Final = b"\xff" * 8 + bytes(5)
-_TOO: Final = int(Suspects.TOO)
-_ONLY: Final = int(Suspects.ONLY)
+_TOO: Final = int(CrashedRunFilter.TOO)
+_ONLY: Final = int(CrashedRunFilter.ONLY)
 _STATES: Final = len(RunState)
 NO_RULES: Final = Rules()
 ENGINE_TOPIC: Final = b"\x00fengine"

@@ -87,7 +87,7 @@ def _hear(context: Context, command: Fields) -> Result:
     return _with_posts(context, messages.hear(context, command))
 
 
-class _Translation:
+class _MessageConverter:
     """Between the messages of an operation, and its arguments and results."""
 
     def __init__(self, request: Record, answer: Answer, later: int) -> None:
@@ -119,7 +119,7 @@ def _plain(field: object) -> object:
 
 def _operation(code: int, request: Record, answer: Answer, run: Callable[..., Result]) -> Operation:
     """Without the later fields of the request."""
-    translation = _Translation(request, answer, len(request.defaults))
+    translation = _MessageConverter(request, answer, len(request.defaults))
     return Operation(
         code,
         "read" if OPS[code].kind == "read" else "write",
@@ -134,7 +134,7 @@ def _operation(code: int, request: Record, answer: Answer, run: Callable[..., Re
 
 
 def _with_later_fields(plain: Operation, code: int, request: Record, answer: Answer) -> Operation:
-    translation = _Translation(request, answer, 0)
+    translation = _MessageConverter(request, answer, 0)
     return plain._replace(
         code=code,
         layout=tuple([request.shapes[at] for at in translation.kept]),

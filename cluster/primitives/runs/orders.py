@@ -38,7 +38,7 @@ from cluster.primitives.stored_texts import NOTIFYING_CALLERS
 from flo.wire.messages.run_edits import (
     EDITED,
     HEAD_BYTES_MAX,
-    Edited,
+    StepEdit,
     bytes_of_edited,
     encode_edited,
 )
@@ -191,7 +191,7 @@ def _patch(
         return refusals.out_of_range(b"the run no longer uses step %d: name another one" % number)
     edited, kept = b"", 0
     if head is not None:
-        edited = encode_edited(Edited(number, step.status, step.ended_ms, head, step.output))
+        edited = encode_edited(StepEdit(number, step.status, step.ended_ms, head, step.output))
         kept = bytes_of_edited(edited)
     error = refusals.excess(run, kept + len(output) - len(step.output))
     if error:

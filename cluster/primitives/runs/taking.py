@@ -30,7 +30,7 @@ from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import ENGINE
-from flo.wire.run_terms import Suspects
+from flo.wire.run_terms import CrashedRunFilter
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -89,8 +89,8 @@ def take(context: Context, command: Fields) -> Result:
 
 def _engine_rows(txn: ReadTransaction, suspects: int) -> Iterator[tuple[bytes, bytes]]:
     """The runs that an engine wants; suspects come last."""
-    first = engine_line(suspect=suspects == Suspects.ONLY)
-    last = engine_line(suspect=suspects != Suspects.NONE)
+    first = engine_line(suspect=suspects == CrashedRunFilter.ONLY)
+    last = engine_line(suspect=suspects != CrashedRunFilter.NONE)
     return takewhile(lambda row: row[0][:LINE_BYTES] <= last, txn.scan(_LINES, first))
 
 

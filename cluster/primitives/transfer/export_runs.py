@@ -183,7 +183,7 @@ def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:
 
 
 def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
-    """The fields of `flo.wire.messages.export_runs.Head`."""
+    """The fields of `flo.wire.messages.export_runs.RunHeader`."""
     _, labels, asked_version, parent, parent_function = birth[: rows.ORIGIN_AT]
     return (
         *(run.state, int(run.paused), int(run.suspect), int(run.only_called), run.priority),

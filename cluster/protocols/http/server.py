@@ -62,7 +62,7 @@ class HttpServer:
     ) -> None:
         self._config = config
         self._gateway = gateway
-        self._node = _ThisNode(gateway, monitor, machine, config.listen.port)
+        self._node = _LocalHostNode(gateway, monitor, machine, config.listen.port)
         self.app: App | None = None
         self._guard: OriginGuard
         self._loading: asyncio.Task[App] | None = None
@@ -196,7 +196,7 @@ class HttpServer:
             connection.look(now)
 
 
-class _ThisNode:
+class _LocalHostNode:
     """Implements `HostNode`."""
 
     def __init__(

@@ -48,7 +48,7 @@ def address_for(client: Client, view: View, node: int) -> Address:
     return told
 
 
-class _Answer:
+class _SentinelView:
     """The cluster as one client is told it, for the database that it has selected."""
 
     def __init__(self, client: Client) -> None:
@@ -132,7 +132,7 @@ def _reported(role: str) -> dict[str, object]:
     return {"info-refresh": 0, "role-reported": role, "role-reported-time": 0}
 
 
-def _fresh_answer(client: Client) -> Steps[_Answer]:
+def _fresh_answer(client: Client) -> Steps[_SentinelView]:
     """Waits briefly for a reply of each peer, or the end of its link. A client often notices a
     killed node some milliseconds before this one, and would back off for seconds if it were sent
     there again."""
@@ -140,7 +140,7 @@ def _fresh_answer(client: Client) -> Steps[_Answer]:
     if poll.awaited:
         poll.on_done = client.wake
         yield []
-    return _Answer(client)
+    return _SentinelView(client)
 
 
 def _wrong_name(client: Client, words: Words) -> bytes:
@@ -177,13 +177,13 @@ def _replicas(client: Client, words: Words) -> Steps[bytes]:
 
 
 def _sentinels(client: Client, words: Words) -> bytes:
-    answer = _Answer(client)
+    answer = _SentinelView(client)
     others = [answer.of_sentinel(each) for each in answer.others_than(answer.config.node_id)]
     return _wrong_name(client, words) or array(others)
 
 
 def _check_quorum(client: Client, words: Words) -> bytes:
-    view = _Answer(client).view
+    view = _SentinelView(client).view
     usable = f"{sum(each.is_up for each in view.nodes.values())} usable Sentinels."
     good = status(f"OK {usable} Quorum and failover authorization can be reached".encode())
     reply = good if view.has_majority else error(f"NOQUORUM {usable} {_CUT_OFF}")
@@ -191,7 +191,7 @@ def _check_quorum(client: Client, words: Words) -> bytes:
 
 
 def _own_id(client: Client, _words: Words) -> bytes:
-    return bulk(_Answer(client).run_id(client.server.config.node_id).encode())
+    return bulk(_SentinelView(client).run_id(client.server.config.node_id).encode())
 
 
 def _help(_client: Client, _words: Words) -> bytes:

@@ -16,7 +16,7 @@ from cluster.primitives.transfer.import_runs import join_children
 from cluster.primitives.view import View
 from cluster.restore.move_data import move_data, move_settings
 from cluster.restore.move_runs import RunMover
-from cluster.restore.moving import Move
+from cluster.restore.moving import PartitionMover
 from cluster.restore.offline import OfflineCaller
 from cluster.restore.salvage.losses import run_name
 from cluster.restore.salvage.replaying import INCONSISTENT
@@ -29,7 +29,7 @@ from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.export import Row
 
 
-class _InPlaceMove(Move):
+class _InPlaceMove(PartitionMover):
     """From one partition into a new state of the same."""
 
     def __init__(

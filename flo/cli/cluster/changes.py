@@ -9,7 +9,7 @@ import click
 from flo.cli.cluster import calls as cluster_calls
 from flo.cli.cluster import overview
 from flo.cli.cluster import steps as cluster_steps
-from flo.cli.cluster.wait import ClusterPoller, Goal, follow
+from flo.cli.cluster.wait import ClusterPoller, WaitTarget, follow
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.output import EXIT_FAILED, EXIT_OK
@@ -72,7 +72,7 @@ def remove(settings: Settings, node: int, *, machine: bool, dry_run: bool, wait:
     order = MembersChange(wire.REMOVE, node, is_dry=dry_run)
     who = f"the machine of node {node}" if machine else f"node {node}"
     words = ResultMessages(f"{who} is leaving", f"{who} is removed")
-    _run(settings, order, words, Goal(gone=node) if wait else None, machine=machine)
+    _run(settings, order, words, WaitTarget(gone=node) if wait else None, machine=machine)
 
 
 @click.command("set")
@@ -96,7 +96,10 @@ def set_command(settings: Settings, pairs: tuple[str, ...], *, dry_run: bool, wa
     """
     order = _read_settings(pairs)._replace(is_dry=dry_run)
     _run(
-        settings, order, ResultMessages(f"set {' '.join(pairs)}"), Goal(plan=True) if wait else None
+        settings,
+        order,
+        ResultMessages(f"set {' '.join(pairs)}"),
+        WaitTarget(plan=True) if wait else None,
     )
 
 
@@ -126,9 +129,15 @@ def drain(
     """
     order = MembersChange(wire.UNDRAIN if undo else wire.DRAIN, node, is_dry=dry_run)
     who = f"the machine of node {node}" if machine else f"node {node}"
-    words, goal = ResultMessages(f"{who} is draining", f"{who} leads nothing"), Goal(idle=node)
+    words, goal = (
+        ResultMessages(f"{who} is draining", f"{who} leads nothing"),
+        WaitTarget(idle=node),
+    )
     if undo:
-        words, goal = ResultMessages(f"{who} is active", "the leaders are back"), Goal(leaders=True)
+        words, goal = (
+            ResultMessages(f"{who} is active", "the leaders are back"),
+            WaitTarget(leaders=True),
+        )
     _run(settings, order, words, goal if wait else None, machine=machine)
 
 
@@ -149,7 +158,7 @@ def rebalance(settings: Settings, *, dry_run: bool, wait: bool) -> None:
     \b
     Example: flo cluster rebalance --dry-run
     """
-    order, goal = MembersChange(wire.REBALANCE, is_dry=dry_run), Goal(plan=True, leaders=True)
+    order, goal = MembersChange(wire.REBALANCE, is_dry=dry_run), WaitTarget(plan=True, leaders=True)
     _run(settings, order, ResultMessages("there is a new plan"), goal if wait else None)
 
 
@@ -183,7 +192,7 @@ def upgrade(settings: Settings, /, **flags: bool) -> None:
         raise click.UsageError("--force requires --now")
     if flags["dry_run"] and not chosen:
         raise click.UsageError("--dry-run requires --now, --hold or --resume")
-    goal = Goal(level=True) if flags["wait"] else None
+    goal = WaitTarget(level=True) if flags["wait"] else None
     if not chosen:
         with_client(settings, lambda client: _show_level(client, settings, goal))
     action, taken = {
@@ -193,7 +202,7 @@ def upgrade(settings: Settings, /, **flags: bool) -> None:
     }[chosen[0]]
     words = ResultMessages(taken, "all partitions have the newest level")
     if flags["hold"] and goal is not None:
-        words, goal = ResultMessages(taken, "the hold is in force"), Goal()
+        words, goal = ResultMessages(taken, "the hold is in force"), WaitTarget()
     _run(settings, MembersChange(action, is_dry=flags["dry_run"]), words, goal)
 
 
@@ -219,7 +228,7 @@ def wait_command(settings: Settings, *, leaders: bool) -> None:
     """
 
     async def work(client: FloClient) -> int:
-        follower = ClusterPoller(client, Goal(plan=True, leaders=leaders, level=True))
+        follower = ClusterPoller(client, WaitTarget(plan=True, leaders=leaders, level=True))
         if not await follow(settings, follower) or follower.state is None:
             return EXIT_FAILED
         nodes = [each.node for each in follower.state.nodes]
@@ -269,7 +278,7 @@ def _run(
     settings: Settings,
     order: MembersChange,
     words: ResultMessages,
-    goal: Goal | None,
+    goal: WaitTarget | None,
     *,
     machine: bool = False,
 ) -> None:
@@ -279,7 +288,7 @@ def _run(
 
     async def work(client: FloClient) -> int:
         siblings = await _siblings(client, order.node) if machine else ()
-        follower = ClusterPoller(client, (goal or Goal())._replace(siblings=siblings))
+        follower = ClusterPoller(client, (goal or WaitTarget())._replace(siblings=siblings))
         if goal is not None:
             # It learns the other nodes while the one that it talks to is surely there.
             follower.state = await cluster_calls.read(client)
@@ -333,7 +342,7 @@ def _print_change(changed: MembersChanged, words: ResultMessages, *, is_dry: boo
         echo(f"note: {note}")
 
 
-async def _show_level(client: FloClient, settings: Settings, goal: Goal | None) -> int:
+async def _show_level(client: FloClient, settings: Settings, goal: WaitTarget | None) -> int:
     if goal is not None and not await follow(settings, ClusterPoller(client, goal)):
         return EXIT_FAILED
     state = await cluster_calls.read(client)

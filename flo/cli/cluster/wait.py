@@ -25,7 +25,7 @@ _LINE_S = 1.0
 _BAR_WIDTH = 20
 
 
-class Goal(NamedTuple):
+class WaitTarget(NamedTuple):
     """What to wait for."""
 
     plan: bool = False
@@ -48,7 +48,7 @@ class RemainingWork(NamedTuple):
     text: str
 
 
-def left_of_plan(goal: Goal, state: MembersState) -> RemainingWork | None:
+def left_of_plan(goal: WaitTarget, state: MembersState) -> RemainingWork | None:
     leaving = [
         each.node
         for each in state.nodes
@@ -72,7 +72,7 @@ def left_of_plan(goal: Goal, state: MembersState) -> RemainingWork | None:
 
 
 def left_of_replicas(
-    goal: Goal, state: MembersState, partitions: list[overview.Partition]
+    goal: WaitTarget, state: MembersState, partitions: list[overview.Partition]
 ) -> RemainingWork | None:
     """What only the nodes with the replicas know."""
     level = state.newest_level if goal.level and not goal.plan else state.wanted_level
@@ -104,7 +104,7 @@ def _level_of(partition: overview.Partition) -> int:
 class ClusterPoller:
     """Asks whichever node answers, as the one that it began with may be the one that leaves."""
 
-    def __init__(self, client: FloClient, goal: Goal) -> None:
+    def __init__(self, client: FloClient, goal: WaitTarget) -> None:
         self._client = client
         self._goal = goal
         self.state: MembersState | None = None

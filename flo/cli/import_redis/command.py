@@ -87,7 +87,7 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
             for gap in gaps(source, target, info, routes):
                 warn(gap)
             ledger = stack.enter_context(closing(KeyOutcomes()))
-            each_key = _Pass(source, target, ledger, selection)
+            each_key = _KeyScanPass(source, target, ledger, selection)
             each_key.run(routes, comparing=False)
             # A database that was empty may have keys by now.
             info = _info(source, selection, patient=True)
@@ -198,7 +198,7 @@ def _url(address: object, tls: TlsFiles | None) -> str:
     return f"rediss://{address}?{urlencode({name: path for name, path in files.items() if path})}"
 
 
-class _Pass(NamedTuple):
+class _KeyScanPass(NamedTuple):
     """Goes through all keys once."""
 
     source: Server

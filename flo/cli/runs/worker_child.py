@@ -8,7 +8,7 @@ from time import monotonic
 from flo._util.system import IS_POSIX
 from flo.cli.common.processes import module_command
 from flo.cli.runs import worker_process
-from flo.cli.runs.worker_options import Assignment
+from flo.cli.runs.worker_options import ProcessConfig
 from flo.cli.runs.worker_state import (
     OVERDUE_AFTER_S,
     TICK_S,
@@ -31,7 +31,7 @@ _EXIT_S = 5.0
 
 
 class Child:
-    def __init__(self, assignment: Assignment, state: SharedState) -> None:
+    def __init__(self, assignment: ProcessConfig, state: SharedState) -> None:
         """Starts the process. Raises OSError."""
         self.state = state
         self.is_retiring = False

@@ -12,14 +12,14 @@ from flo.cli.runs.worker_state import (
     OVERDUE_AFTER_S,
     TICK_S,
     AppProfile,
-    Cause,
+    ExitCause,
     Field,
     SharedState,
     SupervisorCommand,
 )
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.host import Host
-from flo.functions._runtime.presence import Presence
+from flo.functions._runtime.presence import WorkerPresence
 from flo.functions._runtime.timed_out import GRACE_S, Timeouts
 from flo.functions.app import App
 
@@ -67,7 +67,7 @@ class ProcessMonitor:
         self._runs_left -= 1
         # A stopping worker begins no step, so a durable function would never advance.
         if self._runs_left <= 0 and not attempt._function._has_context:
-            self.leave(Cause.RUNS)
+            self.leave(ExitCause.RUNS)
 
     def forget(self, attempt: Attempt) -> None:
         self._state.remove(self._rows.pop(attempt)[0])
@@ -77,9 +77,9 @@ class ProcessMonitor:
             if timeouts.goes_on:
                 self._outliving[timeouts] = self._state.add(attempt.task, now, timeouts.scope, now)
         if self._runs_left <= 0:
-            self.leave(Cause.RUNS)
+            self.leave(ExitCause.RUNS)
 
-    async def stay_listed(self, presence: Presence) -> None:
+    async def stay_listed(self, presence: WorkerPresence) -> None:
         assert self._host is not None, "the worker has not been started"
         options, functions = self._options, self._app.functions.values()
         concurrency = options.concurrency * options.processes
@@ -91,9 +91,9 @@ class ProcessMonitor:
             await asyncio.sleep(TICK_S / 4)
         presence.listed.set()
 
-    def leave(self, cause: Cause) -> None:
+    def leave(self, cause: ExitCause) -> None:
         """Takes nothing more, and ends after the work that has begun."""
-        if cause is Cause.SIGNAL and not self.is_stopped:
+        if cause is ExitCause.SIGNAL and not self.is_stopped:
             self.is_stopped = True
             _logger.info(
                 "stopping after the work in progress; send a second signal to stop immediately"
@@ -113,10 +113,10 @@ class ProcessMonitor:
                 self._follow_timeouts(host)
             if order := fields[Field.ORDER]:
                 self.is_stopped |= order == SupervisorCommand.DRAIN
-                self.leave(Cause.SIGNAL if order == SupervisorCommand.STOP else Cause.ORDER)
+                self.leave(ExitCause.SIGNAL if order == SupervisorCommand.STOP else ExitCause.ORDER)
             # A limit below the app's own size must not keep it from working.
             if most and self._has_served and (resident_or_peak_bytes() or 0) > most:
-                self.leave(Cause.MEMORY)
+                self.leave(ExitCause.MEMORY)
             await asyncio.sleep(TICK_S)
 
     def _follow_timeouts(self, host: Host) -> None:
@@ -125,7 +125,7 @@ class ProcessMonitor:
             self._state.remove(self._outliving.pop(timeouts))
         self._hung_since = {each: self._hung_since.get(each, now) for each in host.timed_out}
         if now - min(self._hung_since.values(), default=now) >= OVERDUE_AFTER_S - GRACE_S:
-            self.leave(Cause.TIMEOUT)
+            self.leave(ExitCause.TIMEOUT)
         # A task that is past its timeout only because the cluster is slow does not hang.
         for attempt, (at, overdue_at) in self._rows.items():
             if overdue_at <= now and attempt.is_reporting:

@@ -28,7 +28,7 @@ class WorkerOptions:
     reload: bool
 
 
-class Assignment(NamedTuple):
+class ProcessConfig(NamedTuple):
     """All that a process gets from its supervisor at the start."""
 
     settings: Settings
@@ -42,10 +42,10 @@ class Assignment(NamedTuple):
         return {**os.environ, _VARIABLE: json.dumps(fields)}
 
 
-def take_assignment() -> Assignment:
+def take_assignment() -> ProcessConfig:
     """That of this process. The app then sees the supervisor's environment and `sys.argv`."""
     settings, options, state, supervisor, sys.argv[:] = json.loads(os.environ.pop(_VARIABLE))
     credentials = settings["credentials"]
     credentials["tls"] = credentials["tls"] and TlsFiles(**credentials["tls"])
     settings["credentials"] = Credentials(**credentials)
-    return Assignment(Settings(**settings), WorkerOptions(**options), state, supervisor)
+    return ProcessConfig(Settings(**settings), WorkerOptions(**options), state, supervisor)

@@ -28,7 +28,7 @@ from flo.cli.runs.worker_app import load_app
 from flo.cli.runs.worker_log import open_log
 from flo.cli.runs.worker_monitor import ProcessMonitor
 from flo.cli.runs.worker_options import WorkerOptions, take_assignment
-from flo.cli.runs.worker_state import PASSED_SIGNALS, Cause, Field, SharedState
+from flo.cli.runs.worker_state import PASSED_SIGNALS, ExitCause, Field, SharedState
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.functions._editions import NEWEST
@@ -117,7 +117,7 @@ async def _serve(
         worker.stop()
 
     monitor = worker._monitor = ProcessMonitor(state, options, app, stop)
-    _handle_signals(lambda: monitor.leave(Cause.SIGNAL))
+    _handle_signals(lambda: monitor.leave(ExitCause.SIGNAL))
     handled = [each for each in PASSED_SIGNALS if callable(signal.getsignal(each))]
     state.fields[Field.SIGNALS] = sum(1 << each for each in handled)
     state.fields[Field.IS_LOADED] = True

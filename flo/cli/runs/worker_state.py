@@ -42,7 +42,7 @@ class Field(IntEnum):
     SIGNALS = 6
     """A bit for each signal that the app handles itself."""
     LEAVES = 7
-    """Why it stops of its own accord: a `Cause`."""
+    """Why it stops of its own accord: a `ExitCause`."""
     HAS_FAILED = 8
     """It has printed an error that a restart would not cure."""
     IS_FROZEN = 9
@@ -59,7 +59,7 @@ class SupervisorCommand(IntEnum):
     STOP = 3
 
 
-class Cause(IntEnum):
+class ExitCause(IntEnum):
     NONE = 0
     SIGNAL = 1
     RUNS = 2

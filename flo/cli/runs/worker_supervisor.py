@@ -19,12 +19,12 @@ from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_child import Child
 from flo.cli.runs.worker_cluster import SupervisorClient
 from flo.cli.runs.worker_log import open_log
-from flo.cli.runs.worker_options import Assignment, WorkerOptions
+from flo.cli.runs.worker_options import ProcessConfig, WorkerOptions
 from flo.cli.runs.worker_reload import check_reload, on_changes
 from flo.cli.runs.worker_state import (
     PASSED_SIGNALS,
     TICK_S,
-    Cause,
+    ExitCause,
     Field,
     SharedState,
     SupervisorCommand,
@@ -32,10 +32,10 @@ from flo.cli.runs.worker_state import (
 from flo.exceptions import FloError
 
 _CAUSES = {
-    Cause.SIGNAL: "the process received a signal",
-    Cause.RUNS: "the process reached --max-runs",
-    Cause.MEMORY: "the process exceeded --max-memory",
-    Cause.TIMEOUT: "timed-out code has not returned",
+    ExitCause.SIGNAL: "the process received a signal",
+    ExitCause.RUNS: "the process reached --max-runs",
+    ExitCause.MEMORY: "the process exceeded --max-memory",
+    ExitCause.TIMEOUT: "timed-out code has not returned",
 }
 
 _logger = logging.getLogger("flo.worker")
@@ -117,7 +117,7 @@ class Supervisor:
         state.fields[Field.IS_FIRST] = not self._is_proven
         try:
             return Child(
-                Assignment(self._settings, self._options, state.address, os.getpid()), state
+                ProcessConfig(self._settings, self._options, state.address, os.getpid()), state
             )
         except OSError:
             state.close()
@@ -129,7 +129,7 @@ class Supervisor:
             self._has_loaded = self._is_proven = True
             self._pass_signals(child)
         if not child.is_retiring:
-            if cause := _CAUSES.get(Cause(child.state.fields[Field.LEAVES])):
+            if cause := _CAUSES.get(ExitCause(child.state.fields[Field.LEAVES])):
                 _logger.info("%s is replaced: %s", child, cause)
                 child.is_retiring = True
             elif reason := child.overdue():

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from flo._util.display import escaped, relative
-from flo._validation.workflow_texts import Heading, files_in, heading_of
+from flo._validation.workflow_texts import WorkflowHeader, files_in, heading_of
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.data import STDIN, value_of
@@ -53,7 +53,7 @@ def workflow_group() -> None:
     """
 
 
-def _read(path: str) -> tuple[bytes, Heading]:
+def _read(path: str) -> tuple[bytes, WorkflowHeader]:
     argument, file = (STDIN, None) if path == STDIN else (None, Path(path))
     source = value_of(argument, file, is_parsed=True)
     if b"cron" in source:

@@ -28,7 +28,7 @@ _WAITS = (StepKind.SLEEP, StepKind.RECEIVE, StepKind.EVENT, StepKind.CALL, StepK
 _STEP, _DROPPED = StepKind.STEP.value, StepStatus.DROPPED.value
 
 
-class End(NamedTuple):
+class RunEnd(NamedTuple):
     at_ms: int
     state: int
     text: bytes
@@ -125,9 +125,9 @@ class History:
         return max(run.created_ms, run.taken_ms, run.ended_ms, *times)
 
     @cached_property
-    def ends(self) -> list[End]:
+    def ends(self) -> list[RunEnd]:
         """Each time that the run has ended."""
-        found: list[End] = []
+        found: list[RunEnd] = []
         cause, latest_ms = None, self.summary.created_ms
         for number, note in self.notes.items():
             if note.kind == b"retried":
@@ -143,20 +143,20 @@ class History:
             last = None if cause is None else self.notes[cause]
             if last is None or (last.at_ms, _CAUSES[last.kind]) != (run.ended_ms, run.state):
                 cause = None
-            found.append(End(run.ended_ms, run.state, text, cause, None))
+            found.append(RunEnd(run.ended_ms, run.state, text, cause, None))
         return found
 
-    def _end_before(self, retry: int, cause: int | None, latest_ms: int) -> End:
+    def _end_before(self, retry: int, cause: int | None, latest_ms: int) -> RunEnd:
         _, text, retried_ms = self.notes[retry]
         if cause is not None:
             kind, detail, at_ms = self.notes[cause]
             if kind == b"cancelled" or detail[:HISTORY_BYTES_MAX] == text[:HISTORY_BYTES_MAX]:
-                return End(at_ms, _CAUSES[kind], text, cause, retry)
+                return RunEnd(at_ms, _CAUSES[kind], text, cause, retry)
         # No note tells the time, which is that of the last step if one report has brought both.
         before = bisect_left(self._step_ends, retried_ms)
         at_ms = max(latest_ms, self._step_ends[before - 1] if before else 0)
         state = RunState.COMPLETED if _is_result(text) else RunState.FAILED
-        return End(at_ms, state, text, None, retry)
+        return RunEnd(at_ms, state, text, None, retry)
 
     @cached_property
     def _step_ends(self) -> list[int]:

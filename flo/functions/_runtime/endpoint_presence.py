@@ -11,7 +11,7 @@ from flo.functions._runtime.blocked import BlockedRuns, keep_unblocking
 from flo.functions._runtime.failure_handlers import searching
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.ownership import Ownership
-from flo.functions._runtime.presence import Presence
+from flo.functions._runtime.presence import WorkerPresence
 from flo.functions._store.gateway import Gateway
 from flo.functions.app import App
 
@@ -22,7 +22,7 @@ async def present(
 ) -> AsyncIterator[None]:
     """A drained endpoint gives up its definitions, and still serves the calls that it gets."""
     host = Host(gateway, worker, 1)
-    presence = Presence(host, app, None)
+    presence = WorkerPresence(host, app, None)
     keepers: list[asyncio.Task[None]] = []
 
     def drain() -> None:

@@ -23,7 +23,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.core import Body
 from flo.wire.messages.engine_terms import decode_listen, value_at
 from flo.wire.messages.run_memos import join_memo, split_memo
-from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, Stop, encode_stop
+from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, StopMemo, encode_stop
 from flo.wire.run_terms import BLOCKED, WAITS_MAX, Next, RunState, StepKind, StepStatus
 
 _LOOK_S = 0.001
@@ -71,7 +71,7 @@ class InMemoryRun:
         """Begins the rollback of a run that its caller has left."""
         for number in list(self.open):
             self.end_step(number, StepStatus.CUT)
-        stop = Stop(
+        stop = StopMemo(
             RunState.CANCELLED, True, b"no parent run is waiting for this child run any more"
         )
         first = wire.Step(

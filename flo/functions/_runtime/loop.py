@@ -17,12 +17,12 @@ from flo.functions._runtime.host import Host
 from flo.functions._runtime.monitor import Monitor
 from flo.functions._runtime.ownership import Ownership
 from flo.functions._runtime.polling import Batch, PollerFairness, TaskPoller
-from flo.functions._runtime.presence import Presence
+from flo.functions._runtime.presence import WorkerPresence
 from flo.functions._runtime.projection_runner import Runner
 from flo.functions._store.leases import RunLeaseRenewer, lease_of
 from flo.functions.app import App
 from flo.wire.messages.run import RunTake, ServedFunction, Task
-from flo.wire.run_terms import TAKE_MAX, Suspects
+from flo.wire.run_terms import TAKE_MAX, CrashedRunFilter
 
 _PATIENCE_S = 0.25
 """Takes of several partitions may bring more than there are concurrency slots. The rest goes back
@@ -70,7 +70,7 @@ class WorkerLoop:
         self._labels = labels
         self._functions = {each._encoded_name: each for each in app.functions.values()}
         self._runners = [Runner(host, each) for each in app.projections.values()]
-        self._presence = Presence(host, app, metadata)
+        self._presence = WorkerPresence(host, app, metadata)
         self._loop = asyncio.get_running_loop()
         self._working: dict[asyncio.Task[None], Attempt] = {}
         self._leases: dict[int, RunLeaseRenewer] = {}
@@ -204,7 +204,7 @@ class WorkerLoop:
             await asyncio.sleep(_SUSPECTS_EVERY_S)
             for take in takes:
                 # A take that may wait writes nothing to the log if it finds nothing.
-                body = take._replace(suspects=Suspects.ONLY.value, wait_ms=1)
+                body = take._replace(suspects=CrashedRunFilter.ONLY.value, wait_ms=1)
                 with suppress(FloError):  # The other takes tell of it.
                     while await self._room():
                         found = await self._gateway.ask(body, take.slot, 1)

@@ -4,7 +4,7 @@ from typing import Protocol
 
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.host import Host
-from flo.functions._runtime.presence import Presence
+from flo.functions._runtime.presence import WorkerPresence
 
 
 class Monitor(Protocol):
@@ -22,5 +22,5 @@ class Monitor(Protocol):
     def attach(self, host: Host) -> None:
         """The worker starts."""
 
-    async def stay_listed(self, presence: Presence) -> None:
-        """Replaces `Presence.keep` and `Presence.leave`."""
+    async def stay_listed(self, presence: WorkerPresence) -> None:
+        """Replaces `WorkerPresence.keep` and `WorkerPresence.leave`."""

@@ -13,7 +13,7 @@ from flo._worker.rotation import FunctionRotation
 from flo.exceptions import FloError
 from flo.functions._store.gateway import BLOCK_MS, Gateway
 from flo.wire.messages.run import RunDetails, RunGet, RunTake, Task
-from flo.wire.run_terms import Suspects
+from flo.wire.run_terms import CrashedRunFilter
 
 _TURN_S = 1.0
 """How long a partition that does not answer in its turn holds up the others."""
@@ -84,7 +84,7 @@ class TaskPoller:
         begin: Callable[[Task, Batch], asyncio.Task[None]],
     ) -> None:
         self._gateway = gateway
-        self._take = take._replace(suspects=Suspects.NONE.value)
+        self._take = take._replace(suspects=CrashedRunFilter.NONE.value)
         self._turns = turns
         self._begin = begin
         self._rotation = FunctionRotation(each.function for each in take.functions)

@@ -79,7 +79,7 @@ class WorkerRegistration:
         return self._gateway.ask(body, self._gateway.home(self.registration.worker))
 
 
-class Presence(WorkerRegistration):
+class WorkerPresence(WorkerRegistration):
     """The listing of a worker that runs in this process."""
 
     def __init__(self, host: Host, app: App, metadata: bytes | None) -> None:

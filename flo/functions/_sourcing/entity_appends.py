@@ -21,7 +21,7 @@ from flo.functions._sourcing.entity_sequences import Sequences
 from flo.functions._sourcing.event_search import find_event
 from flo.functions._sourcing.log import Log, sequence_of
 from flo.functions._store.arguments import name_of
-from flo.functions._store.event_records import Event, Subject, decode_event, encode_event
+from flo.functions._store.event_records import EntityReference, Event, decode_event, encode_event
 from flo.functions._store.events import runs_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.entity_types import Appended, EntityInfo
@@ -140,7 +140,7 @@ class Append:
                 await self._place.wait()
                 has_lost = False
                 continue
-            event = self._event._replace(entity=Subject(info.id, info.type, info.version))
+            event = self._event._replace(entity=EntityReference(info.id, info.type, info.version))
             # Whoever writes the key writes the head too, so the head's version stands for both.
             expected = {entity.head: 0 if head is None else head.version}
             writes = partial(self._writes, info)

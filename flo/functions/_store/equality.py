@@ -12,7 +12,7 @@ SIMPLE = frozenset((str, int, bool, float, bytes, NoneType))
 _ABSENT = object()
 
 
-class Change(NamedTuple):
+class ValueDifference(NamedTuple):
     path: tuple[object, ...]
     before: object
     after: object
@@ -25,7 +25,7 @@ def _shown(value: object) -> str:
     return "nothing" if value is _ABSENT else f"{type(value).__name__} {reprlib.repr(value)}"
 
 
-def change_of(before: Any, after: Any) -> Change | None:
+def change_of(before: Any, after: Any) -> ValueDifference | None:
     """The first place where the two differ in type or value. An int may become an equal float, as
     it may for a type checker."""
     kind = type(before)
@@ -45,7 +45,7 @@ def change_of(before: Any, after: Any) -> Change | None:
         is_same = not before - after
     else:
         is_same = before == after
-    return None if is_same else Change((), before, after)
+    return None if is_same else ValueDifference((), before, after)
 
 
 def _pairs(before: Any, after: Any) -> Iterable[tuple[object, object, object]] | None:

@@ -27,7 +27,7 @@ _DATA = b',"data":'
 _write = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
-class Start(NamedTuple):
+class TriggeredRun(NamedTuple):
     """A run that an event starts."""
 
     function: str
@@ -41,7 +41,7 @@ class Start(NamedTuple):
     """Filters that the emitter has left to the engine. If there are any, one must hold."""
 
 
-class Subject(NamedTuple):
+class EntityReference(NamedTuple):
     """The entity to which an event was appended, and the version that this gave it."""
 
     id: str
@@ -59,11 +59,11 @@ class Event(NamedTuple):
     source: str = ""
     """Who has emitted it, such as the id of a run."""
     key: str | None = None
-    starts: tuple[Start, ...] = ()
+    starts: tuple[TriggeredRun, ...] = ()
     version: int = 1
     """That of its data's schema."""
     metadata: Mapping[str, object] | None = None
-    entity: Subject | None = None
+    entity: EntityReference | None = None
 
     def head(self) -> dict[str, object]:
         fields: dict[str, object] = {"id": self.id, "name": self.name, "time_ms": self.time_ms}
@@ -203,7 +203,7 @@ def data_of(heard: bytes) -> bytes:
         return heard
 
 
-def _fields_of(start: Start) -> dict[str, object]:
+def _fields_of(start: TriggeredRun) -> dict[str, object]:
     fields = {"function": start.function, "run": format_id(start.run), "version": start.version}
     rare = {"cancel_on": start.cancel_on, "with_head": start.with_head, "when": start.when}
     return fields | {name: value for name, value in rare.items() if value}
@@ -233,18 +233,20 @@ def decode_event(payload: bytes) -> tuple[Event, object]:
     return event, data
 
 
-def _start_of(fields: dict[str, Any]) -> Start:
+def _start_of(fields: dict[str, Any]) -> TriggeredRun:
     run = parse_id(fields["run"])
     if run is None:
         raise ValueError("the event lists a run without an id")
     cancel_on = tuple(map(_name, fields.get("cancel_on", ())))
     version, when = _number(fields["version"], U32_MAX), tuple(map(str, fields.get("when", ())))
     with_head = bool(fields.get("with_head"))
-    return Start(_name(fields["function"]), run, version, cancel_on, with_head, when)
+    return TriggeredRun(_name(fields["function"]), run, version, cancel_on, with_head, when)
 
 
-def _subject(fields: dict[str, Any]) -> Subject:
-    return Subject(_name(fields["id"]), _name(fields["type"]), _number(fields["version"], 1 << 53))
+def _subject(fields: dict[str, Any]) -> EntityReference:
+    return EntityReference(
+        _name(fields["id"]), _name(fields["type"]), _number(fields["version"], 1 << 53)
+    )
 
 
 def _metadata(value: object) -> dict[str, object] | None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from flo.exceptions import ConflictError, ValidationError, ValueTooLargeError
 from flo.functions._store import system_keys as system
 from flo.functions._store.event_index import EventIndex
-from flo.functions._store.event_records import Event, Start, encode_event, fits
+from flo.functions._store.event_records import Event, TriggeredRun, encode_event, fits
 from flo.functions._store.followers import (
     FollowerEntry,
     end_of,
@@ -71,9 +71,9 @@ class Trigger(NamedTuple):
     filtered: tuple[tuple[str, str], ...] = ()
     """Further patterns, each with a filter that must hold."""
 
-    def start_for(self, function: str, event: str) -> Start | None:
+    def start_for(self, function: str, event: str) -> TriggeredRun | None:
         """Still without the id of its run."""
-        start = Start(function, b"", self.version, self.cancel_on, self.with_head)
+        start = TriggeredRun(function, b"", self.version, self.cancel_on, self.with_head)
         if any(fits(pattern, event) for pattern in self.on):
             return start
         when = tuple([text for pattern, text in self.filtered if fits(pattern, event)])
@@ -95,9 +95,9 @@ class Triggers:
             )
             for name, each in json.loads(value).items()
         }
-        self._by_event: dict[str, list[Start]] = {}
+        self._by_event: dict[str, list[TriggeredRun]] = {}
 
-    def of(self, event: str) -> list[Start]:
+    def of(self, event: str) -> list[TriggeredRun]:
         if event not in self._by_event:
             if len(self._by_event) == _NAMES_MAX:
                 self._by_event.clear()

@@ -109,7 +109,7 @@ class StoredSchedule(NamedTuple):
         return cls(schedule._replace(input=data), *[fields[name] for name in cls._fields[1:]])
 
 
-class Memo(NamedTuple):
+class ScheduleState(NamedTuple):
     """What the run of a schedule keeps from task to task."""
 
     since_ms: int = 0
@@ -138,7 +138,7 @@ class Memo(NamedTuple):
         return json.dumps(self._asdict()).encode()
 
     @classmethod
-    def decode(cls, memo: bytes) -> "Memo":
+    def decode(cls, memo: bytes) -> "ScheduleState":
         if memo in (b"", b"null"):
             return cls()
         fields = json.loads(memo)

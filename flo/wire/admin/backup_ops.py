@@ -23,8 +23,8 @@ SNAPSHOT_READ: Final = Record(
 LOG_READ: Final = Record(backup.LogRead, _U16, _U16, _ENTRY, _ENTRY)
 _NOTE = Record(backup.BackupNote, Int(0, 2**47), Int(0, backup.EVERY_MS_MAX))
 _SOURCES = Answer(
-    backup.Sources,
-    partitions=Many(Answer(backup.Holders), U32_MAX),
+    backup.BackupSources,
+    partitions=Many(Answer(backup.PartitionReplicas), U32_MAX),
     nodes=Many(Answer(backup.NodeAddress), U32_MAX),
 )
 _MADE = Answer(backup.RestorePointCreated, marks=Many(Answer(backup.RestorePointEntry), U32_MAX))

@@ -36,7 +36,7 @@ class ActionInvoke(NamedTuple):
     """It came without the field of labels, as only flo-js sends it."""
 
 
-class Invoked(NamedTuple):
+class ActionInvoked(NamedTuple):
     run: bytes
 
 
@@ -123,7 +123,7 @@ class Assignment(NamedTuple):
     """The number of the task, which is not sent."""
 
 
-class Awaited(NamedTuple):
+class ActionAwaitResult(NamedTuple):
     assignment: Assignment | None = None
 
 
@@ -166,4 +166,4 @@ ActionBody: TypeAlias = (
     | ActionAwait
     | ActionReport
 )
-ActionAnswer: TypeAlias = Invoked | ActionRun | ActionPage | ActionRuns | Awaited
+ActionAnswer: TypeAlias = ActionInvoked | ActionRun | ActionPage | ActionRuns | ActionAwaitResult

@@ -16,10 +16,10 @@ EVERY_MS_MAX: Final = 366 * 86_400_000
 
 
 class BackupPlan(NamedTuple):
-    """Answered by `Sources`."""
+    """Answered by `BackupSources`."""
 
 
-class Holders(NamedTuple):
+class PartitionReplicas(NamedTuple):
     partition: int
     leader: int
     """0 if unknown."""
@@ -32,10 +32,10 @@ class NodeAddress(NamedTuple):
     """For clients; empty if the node tells none."""
 
 
-class Sources(NamedTuple):
+class BackupSources(NamedTuple):
     cluster_id: bytes
     partition_count: int
-    partitions: tuple[Holders, ...]
+    partitions: tuple[PartitionReplicas, ...]
     nodes: tuple[NodeAddress, ...]
     """The asked node, and those that it is connected to."""
     at_ms: int
@@ -140,5 +140,5 @@ class BackupNote(NamedTuple):
 AtNode: TypeAlias = RestorePointDigest | SnapshotTake | SnapshotRead | LogRead
 BackupBody: TypeAlias = BackupPlan | RestorePointCreate | BackupNote | AtNode
 BackupResult: TypeAlias = (
-    Sources | RestorePointCreated | StateDigest | NewestSnapshot | SnapshotPiece | LogPiece
+    BackupSources | RestorePointCreated | StateDigest | NewestSnapshot | SnapshotPiece | LogPiece
 )

@@ -7,7 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from flo.wire.messages.action import ActionAwait, ActionComplete, ActionFail, ActionTouch, Awaited
+from flo.wire.messages.action import (
+    ActionAwait,
+    ActionAwaitResult,
+    ActionComplete,
+    ActionFail,
+    ActionTouch,
+)
 from flo.wire.messages.engine import EngineTake, EngineTasks
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.group import (
@@ -94,7 +100,7 @@ def _release(request: RunTake | ActionAwait | EngineTake, answer: object) -> Run
         leases = tuple(Lease(task.run, task.task) for task in answer.tasks)
     elif isinstance(answer, EngineTasks):
         leases = tuple(Lease(each.task.run, each.task.task) for each in answer.tasks)
-    elif isinstance(answer, Awaited) and answer.assignment is not None:
+    elif isinstance(answer, ActionAwaitResult) and answer.assignment is not None:
         run = parse_id(answer.assignment.run.decode(errors="replace"))
         leases = () if run is None else (Lease(run, answer.assignment.task),)
     if not leases:
@@ -112,7 +118,7 @@ def delivers(answer: object) -> bool:
         return bool(answer.records)
     if isinstance(answer, (Tasks, EngineTasks)):
         return bool(answer.tasks)
-    return isinstance(answer, Awaited) and answer.assignment is not None
+    return isinstance(answer, ActionAwaitResult) and answer.assignment is not None
 
 
 def without_deliveries(answer: object) -> Result:
@@ -125,6 +131,6 @@ def without_deliveries(answer: object) -> Result:
         return Tasks(())
     if isinstance(answer, EngineTasks):
         return EngineTasks(())
-    if isinstance(answer, Awaited):
-        return Awaited()
+    if isinstance(answer, ActionAwaitResult):
+        return ActionAwaitResult()
     return Records(())

@@ -7,7 +7,7 @@
 A run may be larger than a frame, so it travels in parts. Each begins with its kind, the namespace,
 the function, a number that orders the function's runs, and the run's id. They come in this order:
 
-    RUN           the fields of `Head`
+    RUN           the fields of `RunHeader`
     RUN_MESSAGE   name, data
     RUN_NOTE      kind, detail, at_ms
     RUN_STEP      the fields of `StoredStep`
@@ -71,7 +71,7 @@ def needs_origins(row: tuple[Any, ...]) -> bool:
     return bool(row[0] == Kind.RUN_INPUT and len(row) > 6)
 
 
-class Head(NamedTuple):
+class RunHeader(NamedTuple):
     """What a run has once, except its input. Flags are 0 or 1."""
 
     state: int
@@ -131,7 +131,7 @@ class WholeRun:
         self.function: bytes = first[2]
         self.seq: int = first[3]
         self.id: bytes = first[4]
-        self.head = Head(*first[5:])
+        self.head = RunHeader(*first[5:])
         self.messages = [part[5:] for part in parts if part[0] == Kind.RUN_MESSAGE]
         self.notes = [part[5:] for part in parts if part[0] == Kind.RUN_NOTE][-terms.HISTORY_MAX :]
         self.steps = [StoredStep(*part[5:]) for part in parts if part[0] == Kind.RUN_STEP]

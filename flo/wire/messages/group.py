@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import NamedTuple, TypeAlias
 
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from flo.wire.messages.stream import READ_LIMIT_DEFAULT, StreamId, StreamRecord
 
 
@@ -335,4 +335,4 @@ GroupBody: TypeAlias = (
     | GroupPending
 )
 
-GroupResult: TypeAlias = Claimed | PendingList | GroupInfoResult | GroupListing | Settled
+GroupResult: TypeAlias = Claimed | PendingList | GroupInfoResult | GroupListing | SettleResult

@@ -42,7 +42,7 @@ class Retries(NamedTuple):
     max_ms: int = 300_000
 
 
-class Settled(NamedTuple):
+class SettleResult(NamedTuple):
     """The reports that changed nothing, by their place in the request: another consumer has the
     message or record since."""
 
@@ -68,12 +68,12 @@ def write_retries(retries: Retries) -> bytes:
     return u32(retries.first_ms) + u32(retries.max_ms)
 
 
-def encode_settled(settled: Settled) -> bytes:
+def encode_settled(settled: SettleResult) -> bytes:
     return u32(len(settled.lost)) + b"".join(map(u32, settled.lost))
 
 
-def decode_settled(data: bytes, _request: Body) -> Settled:
+def decode_settled(data: bytes, _request: Body) -> SettleResult:
     reader = Reader(data)
     lost = tuple(reader.u32() for _ in range(reader.u32()))
     reader.finish()
-    return Settled(lost)
+    return SettleResult(lost)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 
 DELIVERY_LEASE = 0
 """Messages are leased, and delivered again unless they are acknowledged in time."""
@@ -304,5 +304,5 @@ QueueBody: TypeAlias = (
 )
 
 QueueResult: TypeAlias = (
-    Enqueued | EnqueuedBatch | Settled | QueueMessages | Purged | QueueSummary | QueueListing
+    Enqueued | EnqueuedBatch | SettleResult | QueueMessages | Purged | QueueSummary | QueueListing
 )

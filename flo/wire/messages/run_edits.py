@@ -17,7 +17,7 @@ EDITED_BYTES_MAX: Final = (1 << 20) + HEAD_BYTES_MAX + 64
 """For the detail of the note."""
 
 
-class Edited(NamedTuple):
+class StepEdit(NamedTuple):
     """An edit, and the step as it was before. `ended_ms` of an open step is its time limit."""
 
     step: int
@@ -36,16 +36,16 @@ def encode_edit(head: bytes, output: bytes) -> bytes:
     return head + b"\n" + output
 
 
-def encode_edited(edited: Edited) -> bytes:
+def encode_edited(edited: StepEdit) -> bytes:
     before = b"%d %d %d" % (edited.step, edited.status, edited.ended_ms)
     return b"\n".join((before, edited.head, edited.output))
 
 
-def decode_edited(detail: bytes) -> Edited:
+def decode_edited(detail: bytes) -> StepEdit:
     """Reads the detail of a note, also one whose output `RunGet` has cut. Raises ValueError."""
     before, head, output = detail.split(b"\n", 2)
     step, status, ended_ms = before.split(b" ")
-    return Edited(int(step), int(status), int(ended_ms), head, output)
+    return StepEdit(int(step), int(status), int(ended_ms), head, output)
 
 
 def bytes_of_edited(detail: bytes) -> int:

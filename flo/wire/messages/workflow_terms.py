@@ -27,7 +27,7 @@ UNKNOWN: Final = b"unknown"
 without a workflow. Its output is the message."""
 
 
-class Verb(IntEnum):
+class DeployAction(IntEnum):
     CREATE = 0
     DISABLE = 1
     ENABLE = 2

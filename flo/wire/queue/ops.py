@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flo.wire.codec.op import KEY_READ, KEY_WRITE, Op, Traits, messages, row
 from flo.wire.messages.core import Deleted, Done
-from flo.wire.messages.outcomes import Settled
+from flo.wire.messages.outcomes import SettleResult
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
@@ -103,7 +103,10 @@ ROWS: tuple[Op, ...] = (
         messages(QueueConfigure, Done, queue_own.CONFIGURE, None),
     ),
     row(
-        0xF012, "queue.settle", KEY_WRITE, messages(QueueSettle, Settled, queue_settle.SETTLE, None)
+        0xF012,
+        "queue.settle",
+        KEY_WRITE,
+        messages(QueueSettle, SettleResult, queue_settle.SETTLE, None),
     ),
     row(
         0xF013,

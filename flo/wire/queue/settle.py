@@ -20,7 +20,7 @@ from flo.wire.fields import Reader, optional_u32, u8, u32, u64
 from flo.wire.limits import QUEUE_SEQUENCES_MAX, check_delay_ms, check_queue, check_range
 from flo.wire.messages.core import Done
 from flo.wire.messages.outcomes import (
-    Settled,
+    SettleResult,
     check_outcome,
     decode_settled,
     encode_settled,
@@ -112,7 +112,7 @@ def _decode_done(_data: bytes, _request: Body) -> Done:
     return Done()
 
 
-SETTLE: Codec[QueueSettle, Settled] = Codec(
+SETTLE: Codec[QueueSettle, SettleResult] = Codec(
     _decode_settle, _encode_settle, encode_settled, decode_settled
 )
 SET_RETRIES: Codec[QueueSetRetries, Done] = Codec(

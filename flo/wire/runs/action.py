@@ -29,6 +29,7 @@ from flo.wire.messages.action import (
     ActionDelete,
     ActionEntry,
     ActionInvoke,
+    ActionInvoked,
     ActionList,
     ActionListRuns,
     ActionPage,
@@ -36,7 +37,6 @@ from flo.wire.messages.action import (
     ActionRun,
     ActionRuns,
     ActionStatus,
-    Invoked,
 )
 from flo.wire.run_terms import DATA_BYTES_MAX, DEFAULT_PRIORITY, ITEMS_MAX, NAME_BYTES_MAX
 from flo.wire.runs.worker import done_codec
@@ -127,22 +127,22 @@ def _encode_invoke_v2(request: ActionInvoke) -> Payload:
     return Payload(request.namespace, request.action, optional_b16(request.labels) + request.input)
 
 
-def _encode_invoked(invoked: Invoked) -> bytes:
+def _encode_invoked(invoked: ActionInvoked) -> bytes:
     return b16(invoked.run) + b"\x00"
 
 
-def _encode_invoked_plain(invoked: Invoked) -> bytes:
+def _encode_invoked_plain(invoked: ActionInvoked) -> bytes:
     return invoked.run
 
 
-def _decode_invoked(data: bytes, request: ActionInvoke) -> Invoked:
-    return Invoked(data if request.is_plain else Reader(data).b16())
+def _decode_invoked(data: bytes, request: ActionInvoke) -> ActionInvoked:
+    return ActionInvoked(data if request.is_plain else Reader(data).b16())
 
 
 def _decode_status(payload: Payload, _value_bytes_max: int) -> ActionStatus:
     Reader(payload.value).finish()
     run = payload.key
-    if run == _encode_invoked(Invoked(run[2:-1])):
+    if run == _encode_invoked(ActionInvoked(run[2:-1])):
         run = run[2:-1]  # flo-python 0.1.1 takes the whole response of an invocation for the id.
     return ActionStatus(payload.namespace, check_name("run id", run))
 
@@ -267,13 +267,15 @@ def _encode_delete(request: ActionDelete) -> Payload:
 
 REGISTER_V1: Codec[ActionRegister, Done] = done_codec(_decode_register_v1, _encode_register_v1)
 REGISTER_V2: Codec[ActionRegister, Done] = done_codec(_decode_register_v2, _encode_register_v2)
-INVOKE_V1: Codec[ActionInvoke, Invoked] = Codec(
+INVOKE_V1: Codec[ActionInvoke, ActionInvoked] = Codec(
     _decode_invoke_v1, _encode_invoke_v1, _encode_invoked, _decode_invoked
 )
-INVOKE_V2: Codec[ActionInvoke, Invoked] = Codec(
+INVOKE_V2: Codec[ActionInvoke, ActionInvoked] = Codec(
     _decode_invoke_v2, _encode_invoke_v2, _encode_invoked, _decode_invoked
 )
-INVOKE_PLAIN: Codec[ActionInvoke, Invoked] = INVOKE_V1._replace(encode_result=_encode_invoked_plain)
+INVOKE_PLAIN: Codec[ActionInvoke, ActionInvoked] = INVOKE_V1._replace(
+    encode_result=_encode_invoked_plain
+)
 STATUS_V1: Codec[ActionStatus, ActionRun] = Codec(
     _decode_status, _encode_status, _encode_run_v1, _decode_run_v1
 )

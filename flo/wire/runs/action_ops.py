@@ -7,10 +7,12 @@ from typing import cast
 from flo.wire.codec.op import AnyCodec, Op, Traits, messages, row
 from flo.wire.messages.action import (
     ActionAwait,
+    ActionAwaitResult,
     ActionComplete,
     ActionDelete,
     ActionFail,
     ActionInvoke,
+    ActionInvoked,
     ActionList,
     ActionListRuns,
     ActionPage,
@@ -19,8 +21,6 @@ from flo.wire.messages.action import (
     ActionRuns,
     ActionStatus,
     ActionTouch,
-    Awaited,
-    Invoked,
 )
 from flo.wire.messages.core import Done
 from flo.wire.messages.worker import (
@@ -43,10 +43,13 @@ _INVOKE: Op = row(
     0x301,
     "action.invoke",
     _AT_HOME,
-    messages(ActionInvoke, Invoked, action.INVOKE_V1, action.INVOKE_V2),
+    messages(ActionInvoke, ActionInvoked, action.INVOKE_V1, action.INVOKE_V2),
 )
 _AWAIT: Op = row(
-    0x306, "action.await", _AT_HOME, messages(ActionAwait, Awaited, tasks.AWAIT_V1, tasks.AWAIT_V2)
+    0x306,
+    "action.await",
+    _AT_HOME,
+    messages(ActionAwait, ActionAwaitResult, tasks.AWAIT_V1, tasks.AWAIT_V2),
 )
 COMPLETE: Op = row(
     0x307,

@@ -21,12 +21,12 @@ from flo.wire.limits import U16_MAX, check_name, check_namespace, check_range, c
 from flo.wire.messages.action import (
     AWAIT_MS_DEFAULT,
     ActionAwait,
+    ActionAwaitResult,
     ActionComplete,
     ActionFail,
     ActionReport,
     ActionTouch,
     Assignment,
-    Awaited,
 )
 from flo.wire.run_terms import DATA_BYTES_MAX, TAKE_MAX
 from flo.wire.runs.worker import done_codec
@@ -63,7 +63,7 @@ def _head(task: Assignment) -> bytes:
     return b16(task.run) + b16(task.action) + i64(task.created_ms) + u32(task.attempt)
 
 
-def _encode_awaited(awaited: Awaited) -> bytes:
+def _encode_awaited(awaited: ActionAwaitResult) -> bytes:
     task = awaited.assignment
     if task is None:
         return b""
@@ -71,18 +71,20 @@ def _encode_awaited(awaited: Awaited) -> bytes:
     return _head(task) + caller + task.input
 
 
-def _encode_awaited_plain(awaited: Awaited) -> bytes:
+def _encode_awaited_plain(awaited: ActionAwaitResult) -> bytes:
     task = awaited.assignment
     return b"" if task is None else _head(task) + task.input
 
 
-def _decode_awaited(data: bytes, _request: ActionAwait) -> Awaited:
+def _decode_awaited(data: bytes, _request: ActionAwait) -> ActionAwaitResult:
     if not data:
-        return Awaited()
+        return ActionAwaitResult()
     reader = Reader(data)
     run, action, created_ms, attempt = reader.b16(), reader.b16(), reader.i64(), reader.u32()
     caller, function = (reader.b16(), reader.b16()) if reader.flag() else (b"", b"")
-    return Awaited(Assignment(run, action, created_ms, attempt, reader.rest(), caller, function))
+    return ActionAwaitResult(
+        Assignment(run, action, created_ms, attempt, reader.rest(), caller, function)
+    )
 
 
 def _read_report(payload: Payload) -> tuple[bytes, bytes, bytes, Reader]:
@@ -147,11 +149,13 @@ def _encode_touch(request: ActionTouch) -> Payload:
     return _encode_report(request, u32(request.extend_ms))
 
 
-AWAIT_V1: Codec[ActionAwait, Awaited] = Codec(
+AWAIT_V1: Codec[ActionAwait, ActionAwaitResult] = Codec(
     _decode_await_v1, _encode_await, _encode_awaited, _decode_awaited
 )
-AWAIT_V2: Codec[ActionAwait, Awaited] = AWAIT_V1._replace(decode_request=_decode_await_v2)
-AWAIT_PLAIN: Codec[ActionAwait, Awaited] = AWAIT_V1._replace(encode_result=_encode_awaited_plain)
+AWAIT_V2: Codec[ActionAwait, ActionAwaitResult] = AWAIT_V1._replace(decode_request=_decode_await_v2)
+AWAIT_PLAIN: Codec[ActionAwait, ActionAwaitResult] = AWAIT_V1._replace(
+    encode_result=_encode_awaited_plain
+)
 COMPLETE: Codec[ActionComplete, Done] = done_codec(_decode_complete, _encode_complete)
 FAIL: Codec[ActionFail, Done] = done_codec(_decode_fail, _encode_fail)
 TOUCH: Codec[ActionTouch, Done] = done_codec(_decode_touch, _encode_touch)

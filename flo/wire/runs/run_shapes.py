@@ -77,7 +77,7 @@ TAKE: Final = Record(
     _NAME,
     Int(1, terms.TAKE_MAX),
     Many(_NAME, terms.WORKER_LABELS_MAX),
-    Int(0, terms.Suspects.ONLY.value),
+    Int(0, terms.CrashedRunFilter.ONLY.value),
     _WAIT,
 )
 REPORT: Final = Record(

@@ -33,7 +33,7 @@ from flo.wire.messages.group import (
     SettledRecord,
 )
 from flo.wire.messages.outcomes import (
-    Settled,
+    SettleResult,
     check_outcome,
     decode_settled,
     encode_settled,
@@ -139,7 +139,7 @@ def _decode_purged(data: bytes, _request: Body) -> Purged:
     return purged
 
 
-SETTLE: Codec[GroupSettle, Settled] = Codec(
+SETTLE: Codec[GroupSettle, SettleResult] = Codec(
     _decode_settle, _encode_settle, encode_settled, decode_settled
 )
 SET_RETRIES: Codec[GroupSetRetries, Done] = Codec(

@@ -31,7 +31,7 @@ from flo.wire.messages.group import (
     GroupTouch,
     PendingList,
 )
-from flo.wire.messages.outcomes import Settled
+from flo.wire.messages.outcomes import SettleResult
 from flo.wire.messages.queue import Purged
 from flo.wire.messages.stream import (
     Appended,
@@ -135,7 +135,7 @@ GROUP_ROWS: tuple[Op, ...] = (
         0xF021,
         "stream.group_settle",
         _WRITE,
-        messages(GroupSettle, Settled, group_settle.SETTLE, None),
+        messages(GroupSettle, SettleResult, group_settle.SETTLE, None),
     ),
     row(
         0xF022,

@@ -13,9 +13,9 @@ from flo import NotFoundError, ValidationError
 from flo.cli import main
 from flo.functions._store import system_keys as _system
 from flo.functions._store.schedules import (
-    Memo,
     Schedule,
     ScheduleLocation,
+    ScheduleState,
     run_of_slot,
     set_schedule,
 )
@@ -151,7 +151,10 @@ async def test_a_run_with_a_foreign_id_hands_over(node, client, gateway):
     await set_schedule(gateway, b"report", HOURLY)
     await own_run(client).cancel()
     await node.clock.advance("2s")
-    run, memo = ScheduleLocation(gateway, b"report").run[:2] + bytes(14), Memo(skipped=7).encode()
+    run, memo = (
+        ScheduleLocation(gateway, b"report").run[:2] + bytes(14),
+        ScheduleState(skipped=7).encode(),
+    )
     report = await serve(gateway, run, memo)
     assert report.next == Next.CANCEL
     await _system.commit(gateway, slot_of_id(run), {}, (), report.posts)

@@ -7,7 +7,7 @@ import pytest
 from flo.wire.messages import core as base
 from flo.wire.messages import group as groups
 from flo.wire.messages import queue as queues
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from flo.wire.messages.stream import StreamId, StreamRecord
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import Action, FakeCluster
@@ -22,7 +22,7 @@ def asked(cluster: FakeCluster) -> list[base.Body]:
     """What the command asked for, but for its first contact."""
     answers: dict[type[base.Body], Action] = {
         queues.QueueEnqueue: queues.Enqueued(7, True),
-        queues.QueueSettle: Settled(),
+        queues.QueueSettle: SettleResult(),
         queues.QueueDlqRequeueAfter: queues.Purged(3),
         groups.GroupDlqList: groups.Claimed((LETTER,), None),
         groups.GroupDlqPurge: queues.Purged(4),

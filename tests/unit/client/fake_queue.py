@@ -2,7 +2,7 @@
 
 from flo.wire.messages import core as base
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.outcomes import Outcome, SettleResult
 from flo.wire.messages.queue import QueueMessage, QueueMessages
 from tests.unit.client.fake_node import Action, Park
 from tests.unit.client.scripted import Scripted
@@ -71,7 +71,7 @@ class FakeQueue:
             )
         )
 
-    def _settle(self, body: wire.QueueSettle) -> Settled:
+    def _settle(self, body: wire.QueueSettle) -> SettleResult:
         self.reports += body.items
         self.requests.append(len(body.items))
         lost: list[int] = []
@@ -82,7 +82,7 @@ class FakeQueue:
                 self.leased.discard(sequence)
                 if outcome is Outcome.UNSEEN:
                     self.ready.append(sequence)
-        return Settled(tuple(lost))
+        return SettleResult(tuple(lost))
 
 
 MESSAGE = QueueMessages((QueueMessage(1, b"one", 0, 1, 0, 7),))

@@ -28,7 +28,7 @@ from flo.wire.messages.core import (
     Result,
     Value,
 )
-from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.outcomes import Outcome, SettleResult
 from flo.wire.messages.queue import (
     QueueDequeue,
     QueueMessage,
@@ -365,7 +365,7 @@ async def test_before_the_end_everything_is_given_back() -> None:
     (settle,) = setup.requests()
     assert settle.body == UNSEEN
     assert not finishing.done()
-    setup.answer([settle], Settled())
+    setup.answer([settle], SettleResult())
     await finishing
 
 

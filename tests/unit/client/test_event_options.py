@@ -9,7 +9,7 @@ import pytest
 
 from flo import App, Context, ValidationError, ValueTooLargeError
 from flo.functions._store.event_records import (
-    Start,
+    TriggeredRun,
     data_of,
     decode_event,
     encode_event,
@@ -102,7 +102,7 @@ def test_only_a_star_is_special_in_a_pattern(pattern, yes, no):
 
 
 def test_the_stored_form_of_an_event():
-    start = Start("f", bytes(16), 2, ("stop",))
+    start = TriggeredRun("f", bytes(16), 2, ("stop",))
     event = new_event("é", {"data": [1.5]}, 9, ',"data":')._replace(source="me", starts=(start,))
     stored = encode_event(event)
     assert json.loads(stored) == {

@@ -30,7 +30,7 @@ from flo._validation.batches import BATCH_BYTES_MAX, BATCH_ITEMS_MAX
 from flo._validation.payloads import BYTES_MAX
 from flo.wire.messages import core as base
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from tests.unit.client.scripted import Scripted, scripted
 
 SPACE, MAIL = b"default", b"mail"
@@ -189,7 +189,7 @@ class TestTokens:
 
     @pytest.fixture
     async def seq(self, there: Scripted) -> int:
-        there.answers[wire.QueueSettle] = Settled((0,))
+        there.answers[wire.QueueSettle] = SettleResult((0,))
         there.answers[wire.QueueDequeue] = wire.QueueMessages(
             (wire.QueueMessage(7, b"to Ada", 1700, 2, 5, 3),)
         )
@@ -223,7 +223,7 @@ class TestTokens:
         assert [(item.sequence, item.token) for item in settle.items] == [(7, 3), (8, 0)]
 
     async def test_a_plain_number_may_be_returned_with_a_delay(self, there: Scripted) -> None:
-        there.answers[wire.QueueSettle] = Settled()
+        there.answers[wire.QueueSettle] = SettleResult()
         await there.client.queue.nack("mail", [7], delay_ms=50)
         item = wire.SettledMessage(7, 0, Outcome.BACK, 50)
         assert there.last() == wire.QueueSettle(SPACE, MAIL, (item,))

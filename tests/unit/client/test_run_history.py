@@ -10,7 +10,7 @@ from flo.functions._history.edits import edit_in, head_of
 from flo.functions._history.entries import behind, entry_of, marks_of
 from flo.functions._history.past import past_of
 from flo.wire.messages.run import Note, RunDetails, RunSummary, Step
-from flo.wire.messages.run_edits import EDITED, HEAD_BYTES_MAX, Edited, encode_edited
+from flo.wire.messages.run_edits import EDITED, HEAD_BYTES_MAX, StepEdit, encode_edited
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 BLANK = RunSummary._make([0] * len(RunSummary._fields))._replace(
@@ -75,7 +75,7 @@ def test_a_step_is_dropped_by_the_retry_before_its_repetition():
 def test_a_head_fits_whatever_the_reason(reason):
     head = head_of("injected", reason, "\x02" * 300)
     assert len(head) <= HEAD_BYTES_MAX
-    edit = edit_in(Note(EDITED, encode_edited(Edited(0, 1, 0, head, b"1"))))
+    edit = edit_in(Note(EDITED, encode_edited(StepEdit(0, 1, 0, head, b"1"))))
     assert (edit.kind, reason.startswith(edit.reason), bool(edit.reason)) == (
         ("injected", True, bool(reason))
     )
@@ -88,7 +88,7 @@ def random_history(rng):
     def note(at_ms):
         if rng.random() < 0.7:
             return Note(rng.choice(KINDS), rng.choice(TEXTS), at_ms)
-        edited = Edited(rng.randrange(-1, 8), rng.randrange(3), time(), *rng.sample(HEADS, 2))
+        edited = StepEdit(rng.randrange(-1, 8), rng.randrange(3), time(), *rng.sample(HEADS, 2))
         return Note(EDITED, rng.choice([encode_edited(edited), rng.choice(TEXTS)]), at_ms)
 
     kinds = [kind for kind in StepKind if kind != StepKind.EVENT]

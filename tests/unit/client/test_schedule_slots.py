@@ -13,9 +13,9 @@ from flo import ValidationError
 from flo.functions._store import cron as _slots
 from flo.functions._store.cron import Cron
 from flo.functions._store.schedules import (
-    Memo,
     Schedule,
     ScheduleLocation,
+    ScheduleState,
     StoredSchedule,
     changed,
     check_schedule,
@@ -157,7 +157,7 @@ class Served:
     """A schedule with its run, whose values go through their stored forms."""
 
     def __init__(self, rule="* * * * *", since_ms=NOON, **fields):
-        self.stored, self.memo = StoredSchedule(Schedule(rule, **fields), since_ms), Memo()
+        self.stored, self.memo = StoredSchedule(Schedule(rule, **fields), since_ms), ScheduleState()
 
     def at(self, *times):
         """The slots that tasks at these times start, as minutes after noon."""
@@ -165,7 +165,7 @@ class Served:
         for now_ms in times:
             stored, memo = (
                 StoredSchedule.decode(self.stored.encode()),
-                Memo.decode(self.memo.encode()),
+                ScheduleState.decode(self.memo.encode()),
             )
             slot_ms, self.memo, self.wake_ms = decide(stored, memo, now_ms)
             assert now_ms < self.wake_ms <= now_ms + STRETCH_MS

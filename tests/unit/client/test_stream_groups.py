@@ -22,7 +22,7 @@ from flo import (
 )
 from flo.wire.messages import core as base
 from flo.wire.messages import group as wire
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from flo.wire.messages.queue import Purged
 from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from tests.unit.client.scripted import Scripted, scripted
@@ -149,7 +149,7 @@ class TestTokens:
 
     @pytest.fixture
     async def place(self, there: Scripted) -> StreamID:
-        there.answers[wire.GroupSettle] = Settled((0,))
+        there.answers[wire.GroupSettle] = SettleResult((0,))
         there.answers[wire.GroupRead] = Records((StreamRecord(WIRE_ID, b"x", token=4),))
         (record,) = (await there.client.stream.group_read("events", "billing", "me")).records
         assert (record.id, record.id.token) == (ID, 4)

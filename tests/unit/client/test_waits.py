@@ -16,7 +16,7 @@ from flo._rpc.call import Call, CancellationScope
 from flo.wire.messages import core as base
 from flo.wire.messages.core import CancelWait
 from flo.wire.messages.group import GroupRead
-from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.outcomes import Outcome, SettleResult
 from flo.wire.messages.queue import (
     QueueDequeue,
     QueueList,
@@ -151,7 +151,7 @@ async def test_nor_is_one_that_was_answered(there: Scripted) -> None:
 async def test_what_comes_in_the_moment_of_the_end_goes_back(there: Scripted) -> None:
     """The response is there, but the cancelled caller does not get it any more."""
     message = QueueMessage(7, b"x", 0, 1, 0, 3)
-    there.answers |= {QueueDequeue: Hold(), QueueSettle: Settled()}
+    there.answers |= {QueueDequeue: Hold(), QueueSettle: SettleResult()}
     waiting = asyncio.create_task(there.client.queue.dequeue("mail"))
     await there.node.until(lambda node: bool(node.of_type(QueueDequeue)))
     caller = there.client._open_caller()

@@ -9,7 +9,7 @@ import pytest
 from flo import FloClient, StreamContext, StreamID, StreamRecordHandler, StreamWorker
 from flo.wire.messages import core as base
 from flo.wire.messages import group as wire
-from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.outcomes import Outcome, SettleResult
 from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode, Park
 from tests.unit.client.scripted import Scripted
@@ -120,7 +120,7 @@ class Group:
         self.pending |= dict.fromkeys(taken, body.consumer)
         return wire.Claimed(self._records(taken), StreamId(rest[0], 0) if rest else None)
 
-    def _settle(self, body: wire.GroupSettle) -> Settled:
+    def _settle(self, body: wire.GroupSettle) -> SettleResult:
         assert self.tokens is not None
         lost: list[int] = []
         reports: list[tuple[int, Outcome]] = []
@@ -136,7 +136,7 @@ class Group:
                 (self.acked if outcome is Outcome.DONE else self.nacked).append(time)
         if reports:
             self.reports.append(reports)
-        return Settled(tuple(lost))
+        return SettleResult(tuple(lost))
 
     def _records(self, times: Iterable[int]) -> tuple[StreamRecord, ...]:
         times = list(times)

@@ -5,8 +5,8 @@ import pytest
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
+    CheckCoverage,
     Deliveries,
-    Evidence,
     Returned,
     Taken,
     judge_deliveries,
@@ -50,7 +50,7 @@ class Script:
         where = ((place_of(payload),),)
         self.history.returned.append(Returned(at, end_of(at, outcome), outcome, where, done))
 
-    def check(self) -> Evidence:
+    def check(self) -> CheckCoverage:
         return judge_deliveries(self.history)
 
     def refuse(self, match: str) -> None:

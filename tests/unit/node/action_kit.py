@@ -5,13 +5,13 @@ from typing import TypeVar
 
 from flo.wire.messages.action import (
     ActionAwait,
+    ActionAwaitResult,
     ActionInvoke,
+    ActionInvoked,
     ActionRegister,
     ActionRun,
     ActionStatus,
     Assignment,
-    Awaited,
-    Invoked,
 )
 from flo.wire.messages.core import Body, Done
 from flo.wire.messages.worker import WorkerEntry, WorkerList, WorkerPage
@@ -49,10 +49,10 @@ class Actions(SmallCluster):
         return self.ask(body, Refusal).reason
 
     def invoke(self, action: bytes = A, labels: bytes | None = None) -> bytes:
-        return self.ask(ActionInvoke(NS, action, b"in", labels), Invoked).run
+        return self.ask(ActionInvoke(NS, action, b"in", labels), ActionInvoked).run
 
     def take(self, worker: bytes = b"w", wait_ms: int = 0) -> Assignment | None:
-        return self.ask(ActionAwait(NS, worker, HOMES, wait_ms), Awaited).assignment
+        return self.ask(ActionAwait(NS, worker, HOMES, wait_ms), ActionAwaitResult).assignment
 
     def taken(self, worker: bytes = b"w") -> bytes | None:
         task = self.take(worker)

@@ -14,12 +14,12 @@ from flo.wire.fields import Reader, b16, u32
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
 from flo.wire.messages.action import (
     ActionAwait,
+    ActionAwaitResult,
     ActionComplete,
     ActionInvoke,
+    ActionInvoked,
     ActionRun,
     ActionStatus,
-    Awaited,
-    Invoked,
 )
 from flo.wire.messages.run import RunTake, ServedFunction
 from flo.wire.runs.action_tasks import AWAIT_V1
@@ -60,9 +60,11 @@ def test_the_recorded_go_worker_gets_the_same_answers() -> None:
             continue
         expected = bytes.fromhex(row["data"])
         if task := AWAIT_V1.decode_result(expected, AWAIT).assignment:
-            ids[task.run] = node.ask(ActionInvoke(b"example", task.action, task.input), Invoked).run
+            ids[task.run] = node.ask(
+                ActionInvoke(b"example", task.action, task.input), ActionInvoked
+            ).run
             task = task._replace(run=ids[task.run], created_ms=node.clock.wall_ms(), caller=b"")
-            expected = AWAIT_V1.encode_result(Awaited(task))
+            expected = AWAIT_V1.encode_result(ActionAwaitResult(task))
         code, payload = requests[place]
         frame = request_frame(1, row["id"], code, join_payload(payload))
         assert exchange(node, frame) == (row["status"], expected)
@@ -159,4 +161,4 @@ async def test_a_report_does_not_wait_behind_an_await_of_its_connection() -> Non
         for body in (AWAIT, ActionComplete(NS, b"w", A, run, b"")):
             client.send(codec.request(body)[1])
         data = await client.read(lambda reader: reader.readexactly(2 * HEADER_BYTES))
-    assert [answer.result for answer in codec.receive(data)] == [Awaited(), ()]
+    assert [answer.result for answer in codec.receive(data)] == [ActionAwaitResult(), ()]

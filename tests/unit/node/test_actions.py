@@ -4,11 +4,13 @@ import pytest
 
 from flo.wire.messages.action import (
     ActionAwait,
+    ActionAwaitResult,
     ActionComplete,
     ActionDelete,
     ActionEntry,
     ActionFail,
     ActionInvoke,
+    ActionInvoked,
     ActionList,
     ActionListRuns,
     ActionPage,
@@ -16,8 +18,6 @@ from flo.wire.messages.action import (
     ActionRuns,
     ActionStatus,
     ActionTouch,
-    Awaited,
-    Invoked,
 )
 from flo.wire.messages.run import RunAwait, RunEnd
 from flo.wire.messages.worker import WorkerRegister
@@ -120,11 +120,11 @@ def test_priority_age_delay_and_idempotency(node: Actions) -> None:
     plain = ActionInvoke(NS, A, b"")
     keyed = plain._replace(idempotency_key=b"k")
     bodies = (plain._replace(delay_ms=5000), keyed, plain, plain._replace(priority=11))
-    late, old, young, urgent = (node.ask(body, Invoked).run for body in bodies)
+    late, old, young, urgent = (node.ask(body, ActionInvoked).run for body in bodies)
     assert [node.taken() for _ in range(4)] == [urgent, old, young, None]
     node.do(ActionComplete(NS, b"w", A, old, b""))
-    assert node.run(keyed, node=2) == Invoked(old)
-    assert node.ask(keyed._replace(action=HOMES[0], delay_ms=60_000), Invoked).run != old
+    assert node.run(keyed, node=2) == ActionInvoked(old)
+    assert node.ask(keyed._replace(action=HOMES[0], delay_ms=60_000), ActionInvoked).run != old
     node.wait(6)
     assert [node.taken(), node.taken()] == [late, None]
     listed = node.ask(ActionListRuns(NS, A, 3), ActionRuns).runs
@@ -184,7 +184,7 @@ def test_an_await_is_woken_in_any_partition(node: Actions, action: bytes) -> Non
     node.wait(2)
     assert not waiting.given
     run = node.invoke(action)
-    assert isinstance(waiting.answer, Awaited)
+    assert isinstance(waiting.answer, ActionAwaitResult)
     assert waiting.answer.assignment is not None
     assert waiting.answer.assignment.run == run
     assert node.nodes[1].router.admission.calls == 0
@@ -195,7 +195,7 @@ def test_idle_awaits_write_nothing(node: Actions) -> None:
     for _ in range(2):
         waiting = node.start(ActionAwait(NS, b"w", HOMES, 1000))
         node.wait(1.5)
-        assert waiting.answer == Awaited()
+        assert waiting.answer == ActionAwaitResult()
         partitions = [each for one in node.nodes.values() for each in one.partitions.values()]
         applied.append([each.replica.applied_index for each in partitions])
     assert applied[0] == applied[1]

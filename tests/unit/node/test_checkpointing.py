@@ -8,7 +8,7 @@ import pytest
 
 from cluster.config.node import Limits
 from cluster.partition.applying import EntryApplier
-from cluster.partition.progress import Progress
+from cluster.partition.progress import RowCounter
 from cluster.state.commands import encode_entry
 from cluster.state.errors import CorruptState
 from cluster.storage.files import SyncFailed
@@ -216,7 +216,7 @@ def test_a_replay_lasts_until_the_log_of_the_start_is_applied(keeper):
     partition.group.propose(encode_entry(1, []))
     told = []
     hints = SimpleNamespace(note=lambda *_: None, note_replay=lambda is_on: told.append(is_on))
-    partition.replica.progress = Progress(hints)
+    partition.replica.progress = RowCounter(hints)
     partition.applying = EntryApplier(
         0,
         group=partition.group,

@@ -18,7 +18,7 @@ from cluster.routing.calls import Call
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import Body, CallContext, Ping, Pong
 from flo.wire.messages.group import Claimed, GroupClaim, GroupRead, GroupSettle, SettledRecord
-from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.outcomes import Outcome, SettleResult
 from flo.wire.messages.queue import (
     QueueAck,
     QueueDequeue,
@@ -69,7 +69,7 @@ class Takers:
     def run(self, ask: ClientRequest, done: DoneCallback) -> Call | None:
         if isinstance(ask.body, QueueSettle | GroupSettle):
             self.settled.append(ask.body)
-            done(Settled())
+            done(SettleResult())
             return None
         if isinstance(ask.body, Ping):
             done(Pong())

@@ -21,7 +21,7 @@ from flo.wire.messages.deliveries import report
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.outcomes import Outcome
 from flo.wire.messages.run import Lease, RunTouch
-from flo.wire.run_terms import RunState, Suspects
+from flo.wire.run_terms import CrashedRunFilter, RunState
 from flo.wire.status import Reason
 
 
@@ -138,9 +138,9 @@ def test_what_a_take_brought_for_an_engine_that_is_gone_goes_back(runs):
 def test_a_run_of_the_engine_is_a_suspect_after_one_lost_lease(runs):
     runs.rule(b"w", engine=True)
     runs.start(b"w")
-    take = engine.EngineTake(ENGINE, 1, b"w", suspects=int(Suspects.NONE))
+    take = engine.EngineTake(ENGINE, 1, b"w", suspects=int(CrashedRunFilter.NONE))
     assert runs.ask(take).tasks
     for _ in range(2):
         runs.advance(30)
     assert not runs.ask(take).tasks
-    assert runs.ask(take._replace(suspects=int(Suspects.ONLY))).tasks
+    assert runs.ask(take._replace(suspects=int(CrashedRunFilter.ONLY))).tasks

@@ -13,7 +13,7 @@ from flo.wire.codec.answers import encode_answer
 from flo.wire.frames import HEADER_BYTES
 from flo.wire.limits import V2_ANSWER_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT
 from flo.wire.messages.core import CallContext, Done, OpenSession, SessionOpened
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from flo.wire.messages.queue import (
     DELIVERY_CONSUME,
     Enqueued,
@@ -108,7 +108,7 @@ def test_outcomes_of_deliveries(cluster: SmallCluster, node: int) -> None:
         SettledMessage(3, 7, Outcome.BACK, 5),
         SettledMessage(3, 1, Outcome.DEAD),
     )
-    assert cluster.run(QueueSettle(NS, Q, reports), node=node) == Settled((2,))
+    assert cluster.run(QueueSettle(NS, Q, reports), node=node) == SettleResult((2,))
     assert stats(cluster) == (0, 1, 0, 1)
     assert cluster.run(QueueDlqRequeueAfter(NS, Q, 9), node=node) == Purged(1)
     assert cluster.run(QueueDlqRequeueAfter(NS, Q, 9, (3,)), node=node) == Purged(0)

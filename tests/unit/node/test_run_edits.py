@@ -10,7 +10,7 @@ from flo.wire import run_terms as terms
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine import FunctionRule, RunNotes, SystemCommit
 from flo.wire.messages.engine_terms import EVENTS, KEPT_S
-from flo.wire.messages.run_edits import HEAD_BYTES_MAX, Edited, decode_edited, encode_edit
+from flo.wire.messages.run_edits import HEAD_BYTES_MAX, StepEdit, decode_edited, encode_edit
 from flo.wire.messages.run_rules import Rules
 from flo.wire.messages.stream import Retention, StreamCreate
 from flo.wire.run_terms import Next, Order, RunState, StepStatus
@@ -47,8 +47,8 @@ async def test_an_edit_keeps_the_whole_former_output(runs):
     edit(runs, run, 1, b"message")
     for each in (runs, await copy_of(runs)):
         assert [decode_edited(note.detail) for note in notes_of(each, run)] == [
-            Edited(0, StepStatus.DONE, ended_ms, HEAD, large),
-            Edited(1, StepStatus.OPEN, 0, HEAD, b""),
+            StepEdit(0, StepStatus.DONE, ended_ms, HEAD, large),
+            StepEdit(1, StepStatus.OPEN, 0, HEAD, b""),
         ]
         details = each.get(run)
         assert [step.output for step in details.steps] == [b"new\nlines", b"message"]

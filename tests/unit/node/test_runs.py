@@ -5,7 +5,7 @@ import pytest
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine import SystemCommit
 from flo.wire.messages.engine_terms import AFTER_MARK, mark
-from flo.wire.run_terms import Define, Next, Order, RunState, StepStatus, Suspects
+from flo.wire.run_terms import CrashedRunFilter, Define, Next, Order, RunState, StepStatus
 from flo.wire.status import Reason
 from tests.unit.node.run_kit import NS, call, done, sleep
 
@@ -89,8 +89,8 @@ def test_a_lease_ends_in_two_steps(runs):
 def test_a_run_that_loses_its_leases_becomes_a_suspect_and_times_out(runs, trusted, suspected):
     runs.define(attempts=trusted + suspected)
     run = runs.start()
-    for wanted in [Suspects.NONE] * trusted + [Suspects.ONLY] * suspected:
-        assert not runs.take(suspects=Suspects.NONE + Suspects.ONLY - wanted)
+    for wanted in [CrashedRunFilter.NONE] * trusted + [CrashedRunFilter.ONLY] * suspected:
+        assert not runs.take(suspects=CrashedRunFilter.NONE + CrashedRunFilter.ONLY - wanted)
         assert runs.take(suspects=wanted)
         runs.advance(30)
         runs.advance(30)
@@ -103,11 +103,11 @@ def test_a_suspect_can_be_blocked(runs):
     runs.held()
     runs.advance(30)
     runs.advance(30)
-    [task] = runs.take(suspects=Suspects.ONLY)
+    [task] = runs.take(suspects=CrashedRunFilter.ONLY)
     runs.report(task, Next.RELEASE, outcome=b"blocked", output=b"why", amount=1000)
     assert runs.get(task.run).summary.blocked == b"why"
     runs.advance(2)
-    assert runs.take(suspects=Suspects.NONE)
+    assert runs.take(suspects=CrashedRunFilter.NONE)
 
 
 @pytest.mark.parametrize(("limit", "state"), [("task_ms", "READY"), ("run_ms", "TIMED_OUT")])

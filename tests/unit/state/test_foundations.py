@@ -17,7 +17,7 @@ from cluster.primitives.objects import (
     scan_objects,
 )
 from cluster.state.errors import CorruptState
-from cluster.state.garbage import ROWS_PER_ENTRY, Garbage
+from cluster.state.garbage import ROWS_PER_ENTRY, GarbageCollector
 from cluster.state.store import Table
 from cluster.state.timers import NEVER_MS, TIMERS_PER_ENTRY, Timers
 from tests.support.memory_store import MemoryStore
@@ -132,7 +132,7 @@ class TestTimers:
 
 class TestGarbage:
     def test_log_entry_deletes_a_limited_number_of_garbage_rows_only(self) -> None:
-        store, garbage = MemoryStore(), Garbage()
+        store, garbage = MemoryStore(), GarbageCollector()
         count = ROWS_PER_ENTRY + 10
         with store.write() as txn:
             for number in range(count):
@@ -152,11 +152,11 @@ class TestGarbage:
             assert not list(read.scan(Table.GARBAGE, b""))
 
     def test_a_loaded_machine_goes_on(self) -> None:
-        store, garbage = MemoryStore(), Garbage()
+        store, garbage = MemoryStore(), GarbageCollector()
         with store.write() as txn:
             txn.put(Table.QUEUE_BODY, b"a1", b"")
             garbage.add(txn, Table.QUEUE_BODY, b"a")
-        garbage = Garbage()
+        garbage = GarbageCollector()
         with store.read() as read:
             garbage.load(read)
         assert garbage.pending
@@ -165,7 +165,7 @@ class TestGarbage:
             assert not list(txn.scan(Table.QUEUE_BODY, b""))
 
     def test_range_includes_both_ends(self) -> None:
-        store, garbage = MemoryStore(), Garbage()
+        store, garbage = MemoryStore(), GarbageCollector()
         with store.write() as txn:
             for key in (b"a", b"b", b"bb", b"c", b"cc", b"d"):
                 txn.put(Table.QUEUE_BODY, key, b"")
@@ -177,7 +177,7 @@ class TestGarbage:
     def test_dependent_rows_are_deleted_too(self) -> None:
         store = MemoryStore()
         gone: list[tuple[bytes, bytes]] = []
-        garbage = Garbage({Table.QUEUE_STATE: lambda _, key, row: gone.append((key, row))})
+        garbage = GarbageCollector({Table.QUEUE_STATE: lambda _, key, row: gone.append((key, row))})
         with store.write() as txn:
             txn.put(Table.QUEUE_STATE, b"a1", b"row")
             txn.put(Table.QUEUE_BODY, b"a1", b"row")
@@ -187,7 +187,7 @@ class TestGarbage:
         assert gone == [(b"a1", b"row")]
 
     def test_empty_garbage_ranges_count_towards_the_limit(self) -> None:
-        store, garbage = MemoryStore(), Garbage()
+        store, garbage = MemoryStore(), GarbageCollector()
         with store.write() as txn:
             for number in range(ROWS_PER_ENTRY + 1):
                 garbage.add(txn, Table.QUEUE_BODY, b"%04d" % number)

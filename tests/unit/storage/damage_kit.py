@@ -27,7 +27,7 @@ from cluster.state.store import Table, verified_reads, verified_writes
 from cluster.storage.lmdb_errors import DAMAGE
 from cluster.storage.lmdb_pages import PageFile
 from cluster.storage.lmdb_store import LmdbStore
-from cluster.storage.lmdb_trees import Walk
+from cluster.storage.lmdb_trees import TreeWalker
 from cluster.storage.start_check import NODE_BUDGET
 
 PAGE = os.sysconf("SC_PAGESIZE")
@@ -116,7 +116,7 @@ def _free_pages(path):
     meta = max(file.metas())
     return {
         number
-        for leaf in Walk(file, meta).all_leaves(meta.free, is_free_list=True)
+        for leaf in TreeWalker(file, meta).all_leaves(meta.free, is_free_list=True)
         for position in range(len(leaf.keys))
         for number in memoryview(file.value(leaf, position)).cast("Q")[1:]
     }

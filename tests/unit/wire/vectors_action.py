@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING
 
 from flo.wire.messages.action import (
     ActionAwait,
+    ActionAwaitResult,
     ActionComplete,
     ActionDelete,
     ActionFail,
     ActionInvoke,
+    ActionInvoked,
     ActionList,
     ActionRegister,
     ActionRun,
     ActionStatus,
     ActionTouch,
     Assignment,
-    Awaited,
-    Invoked,
 )
 from flo.wire.messages.core import Done
 from tests.unit.wire.vector_files import as_bytes, as_dict, as_integer, as_list
@@ -108,9 +108,9 @@ def _run(_vector: Vector, ok: Json) -> Result:
 def _awaited(_vector: Vector, ok: Json) -> Result:
     found = as_dict(ok).get("task", ok)
     if found is None:
-        return Awaited()
+        return ActionAwaitResult()
     task = as_dict(found)
-    return Awaited(
+    return ActionAwaitResult(
         Assignment(
             _text(task, "task_id"),
             _text(task, "task_type", "action"),
@@ -136,7 +136,7 @@ REQUESTS: dict[str, Callable[[Vector], Body]] = {
 }
 RESULTS: dict[str, Callable[[Vector, Json], Result | Refusal]] = {
     "action.register": lambda _vector, _ok: Done(),
-    "action.invoke": lambda _vector, ok: Invoked(_text(as_dict(ok), "run_id", "RunID")),
+    "action.invoke": lambda _vector, ok: ActionInvoked(_text(as_dict(ok), "run_id", "RunID")),
     "action.status": _run,
     "action.delete": lambda _vector, _ok: Done(),
     "action.await": _awaited,

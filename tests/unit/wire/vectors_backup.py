@@ -5,14 +5,14 @@ from flo.wire.messages import backup
 
 _DIGEST = bytes(range(16))
 _AT_MS = 1_800_000_000_000
-_HOLDERS = (backup.Holders(0, 2, (2, 1)), backup.Holders(65_535, 0, (1, 2)))
+_HOLDERS = (backup.PartitionReplicas(0, 2, (2, 1)), backup.PartitionReplicas(65_535, 0, (1, 2)))
 _NODES = (backup.NodeAddress(1, b"a:9000"), backup.NodeAddress(2, b""))
 _MARK = backup.RestorePointEntry(65_535, 2, 300, 4, 0xDEADBEEF, _AT_MS)
 
 EXAMPLES = {
     "backup.plan": (
         backup.BackupPlan(),
-        backup.Sources(b"c1", 1, _HOLDERS, _NODES, _AT_MS, 500, ((1, 0, b"ab"),)),
+        backup.BackupSources(b"c1", 1, _HOLDERS, _NODES, _AT_MS, 500, ((1, 0, b"ab"),)),
     ),
     "backup.cut": (backup.RestorePointCreate(True), backup.RestorePointCreated((_MARK,))),
     "backup.digest": (backup.RestorePointDigest(2, 7, 300), backup.StateDigest(b"0f")),

@@ -40,7 +40,7 @@ from flo.wire.messages.group import (
     GroupSummary,
     SettledRecord,
 )
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from flo.wire.messages.queue import Purged
 from tests.unit.wire.vector_files import (
     Args,
@@ -207,7 +207,7 @@ def _listing(_vector: Vector, ok: Json) -> Result:
 def _settled(_vector: Vector, ok: Json) -> Result:
     places = as_list(ok)
     assert all(isinstance(place, int) for place in places)
-    return Settled(tuple(place for place in places if isinstance(place, int)))
+    return SettleResult(tuple(place for place in places if isinstance(place, int)))
 
 
 def _purged(_vector: Vector, ok: Json) -> Result:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from flo.wire import Body, Deleted, Done, Refusal, Result
-from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
@@ -168,7 +168,7 @@ def _requeue_after(vector: Vector) -> Body:
 
 
 def _settled(_vector: Vector, ok: Json) -> Result:
-    return Settled(_sequences(as_dict(ok)["lost"]))
+    return SettleResult(_sequences(as_dict(ok)["lost"]))
 
 
 def _enqueued(_vector: Vector, ok: Json) -> Result:

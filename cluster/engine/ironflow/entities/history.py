@@ -11,7 +11,7 @@ from cluster.engine.ironflow.runs.runs import status_of
 from flo._validation.checks import within
 from flo.exceptions import NotFoundError
 from flo.functions._sourcing import entities
-from flo.functions._store.event_records import Event, Start, decode_event
+from flo.functions._store.event_records import Event, TriggeredRun, decode_event
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.values import text_of
 from flo.wire.limits import U64_MAX
@@ -48,7 +48,7 @@ class _Page:
         }
         self.entries.append(entry)
 
-    async def _run(self, event: Event, start: Start) -> Message | None:
+    async def _run(self, event: Event, start: TriggeredRun) -> Message | None:
         """None for one that a filter has prevented, or whose retention has ended."""
         gateway, run_id = self._gateway, format_id(start.run)
         named = {"run_id": run_id, "function_id": start.function}

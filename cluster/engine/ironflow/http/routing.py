@@ -21,7 +21,7 @@ class Target(NamedTuple):
     name: str
     """The call, as the catalog writes it."""
     route: Route | None
-    area: catalog.Area | None = None
+    area: catalog.ApiArea | None = None
     """Of a call without a handler."""
 
     def unimplemented(self) -> ApiError:

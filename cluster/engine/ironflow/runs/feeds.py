@@ -37,10 +37,10 @@ class OpenFeeds:
     that no job is sent in their last moment."""
 
     def __init__(self, _site: ApiContext) -> None:
-        self._feeds = WeakSet["Feed"]()
+        self._feeds = WeakSet["WorkerTaskFeed"]()
         self._are_closed = False
 
-    def add(self, feed: "Feed") -> None:
+    def add(self, feed: "WorkerTaskFeed") -> None:
         self._feeds.add(feed)
         if self._are_closed:
             feed.close()
@@ -51,7 +51,7 @@ class OpenFeeds:
             feed.close()
 
 
-class Feed:
+class WorkerTaskFeed:
     """Nothing is lost with it: the short lease of a task that it holds ends."""
 
     def __init__(self, site: ApiContext, gateway: Gateway, worker: bytes) -> None:

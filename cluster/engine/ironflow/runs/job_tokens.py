@@ -74,7 +74,7 @@ def stale(
     )
 
 
-class Memo(NamedTuple):
+class JobState(NamedTuple):
     task: int = 0
     number: int = 0
     """That of the task's latest report, which the SDKs do not count."""
@@ -93,10 +93,10 @@ class Memo(NamedTuple):
         return json.dumps(self._asdict(), separators=(",", ":")).encode()
 
 
-def memo_of(data: bytes) -> Memo:
+def memo_of(data: bytes) -> JobState:
     """A run that another kind of worker has served may have any memo."""
     try:
-        memo = Memo(**json.loads(data or b"{}"))
+        memo = JobState(**json.loads(data or b"{}"))
     except (ValueError, TypeError, RecursionError):
-        return Memo()
-    return memo if list(map(type, memo)) == list(map(type, Memo())) else Memo()
+        return JobState()
+    return memo if list(map(type, memo)) == list(map(type, JobState())) else JobState()

@@ -6,7 +6,7 @@ from cluster.engine.ironflow.calls import Message
 from cluster.engine.ironflow.dialects import STANDARD, Dialect
 from cluster.engine.ironflow.runs import definitions, steps
 from cluster.engine.ironflow.runs.inputs import event_of_run
-from cluster.engine.ironflow.runs.job_tokens import JobToken, Memo, memo_of
+from cluster.engine.ironflow.runs.job_tokens import JobState, JobToken, memo_of
 from flo.exceptions import ConflictError, FloError, NotFoundError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal
@@ -24,7 +24,7 @@ async def job_of(
 ) -> Message | None:
     """None if the task needs no worker, or cannot have one now: then it is ended here."""
     memo = memo_of(task.memo)
-    memo = Memo(attempt=1 if memo.is_spent else memo.attempt)
+    memo = JobState(attempt=1 if memo.is_spent else memo.attempt)
     report = RunReport(gateway.namespace, task.run, task.task, 1, worker, Next.WAIT.value)
     try:
         stored = await gateway.steps(task.run, task.steps, task.step_count)

@@ -6,7 +6,7 @@ from cluster.engine.ironflow.calls import ApiError, Message, invalid
 from cluster.engine.ironflow.runs import definitions, steps
 from cluster.engine.ironflow.runs.functions import find
 from cluster.engine.ironflow.runs.inputs import INVOKED, comparison_in, input_of, path_into
-from cluster.engine.ironflow.runs.job_tokens import JobToken, Memo
+from cluster.engine.ironflow.runs.job_tokens import JobState, JobToken
 from cluster.engine.ironflow.values import dump, field, stored, time_ms
 from flo._util.durations import amount_of
 from flo.functions._store.event_records import MATCH_BYTES_MAX, event_name
@@ -33,7 +33,7 @@ _OPEN = StepStatus.OPEN.value
 
 class JobOutcome(NamedTuple):
     next: Next
-    memo: Memo
+    memo: JobState
     output: bytes = b""
     amount: int | None = None
     steps: tuple[NewStep, ...] = ()
@@ -42,7 +42,7 @@ class JobOutcome(NamedTuple):
 
 async def ending_of(gateway: Gateway, ticket: JobToken, status: str, body: Message) -> JobOutcome:
     """Raises ApiError and ValidationError."""
-    memo = Memo(attempt=ticket.attempt)
+    memo = JobState(attempt=ticket.attempt)
     if status == "completed":
         return JobOutcome(Next.COMPLETE, memo, within_limit("the output", dump(body.get("output"))))
     if status == "failed":
@@ -64,7 +64,7 @@ async def ending_of(gateway: Gateway, ticket: JobToken, status: str, body: Messa
 
 
 def failure(ticket: JobToken, message: str, code: str, *, retryable: bool = False) -> JobOutcome:
-    memo = Memo(attempt=ticket.attempt, is_spent=True, code=code[:100], retryable=retryable)
+    memo = JobState(attempt=ticket.attempt, is_spent=True, code=code[:100], retryable=retryable)
     return JobOutcome(Next.FAIL, memo, steps.encoded(message))
 
 

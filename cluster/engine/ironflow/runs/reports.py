@@ -12,8 +12,8 @@ from functools import partial
 from cluster.engine.ironflow.calls import ApiError, Message, invalid
 from cluster.engine.ironflow.runs import steps
 from cluster.engine.ironflow.runs.job_tokens import (
+    JobState,
     JobToken,
-    Memo,
     job_named,
     memo_of,
     stale,
@@ -38,7 +38,7 @@ _STATUSES = ("progress", "completed", "yielded", "failed")
 _ROOM_BYTES = DATA_BYTES_MAX + (32 << 10)
 _STEP_BYTES = 64
 """More than a step takes beside its id, name and output."""
-_OF_TASK = Memo._fields.index("attempt")
+_OF_TASK = JobState._fields.index("attempt")
 """The first fields of a memo are about its task."""
 _ROUNDS_MAX = 128
 """Far more than the pieces of the largest request."""
@@ -99,7 +99,7 @@ class Writer:
         self.ticket = ticket
         self._worker = worker
         self._offset = min(offset, STEPS_MAX)
-        self._sent = Memo()
+        self._sent = JobState()
 
     async def go_on(self, new: list[NewStep], ending: JobOutcome | None, *, is_alone: bool) -> None:
         """For a worker that sends nothing twice, so it waits for the end of an outage. A writer
@@ -110,7 +110,7 @@ class Writer:
         while new or ending is not None:
             piece, last = _piece(new, ending)
             number, received = self._sent.number + 1, self._sent.received + len(piece)
-            self._sent = Memo(self.ticket.task, number, received, last is not None)
+            self._sent = JobState(self.ticket.task, number, received, last is not None)
             is_held = await self.gateway.persist(partial(self._send, self._sent, piece, last))
             if last is not None:
                 return
@@ -119,7 +119,7 @@ class Writer:
             new = new[len(piece) :]
 
     async def write(self, new: list[NewStep], ending: JobOutcome | None) -> None:
-        memo, must_read = Memo(), not 0 <= self._offset <= self.ticket.base
+        memo, must_read = JobState(), not 0 <= self._offset <= self.ticket.base
         for _ in range(_ROUNDS_MAX):
             if must_read:
                 memo = await self._read()
@@ -130,7 +130,9 @@ class Writer:
             if memo.is_final or (not left and ending is None):
                 return
             piece, last = _piece(left, ending)
-            after = Memo(self.ticket.task, memo.number + 1, first + len(piece), last is not None)
+            after = JobState(
+                self.ticket.task, memo.number + 1, first + len(piece), last is not None
+            )
             is_held = await self._send(after, piece, last)
             if not is_held and last is None:
                 raise stale()
@@ -143,16 +145,16 @@ class Writer:
             "again",
         )
 
-    async def _read(self) -> Memo:
+    async def _read(self) -> JobState:
         body = RunGet(self.gateway.namespace, self.ticket.run, whole=True)
         run: RunDetails = await self.gateway.ask(body, slot_of_id(body.run))
         memo = memo_of(run.memo)
-        return memo if memo.task == self.ticket.task else Memo()
+        return memo if memo.task == self.ticket.task else JobState()
 
-    async def _send(self, after: Memo, piece: list[NewStep], ending: JobOutcome | None) -> bool:
+    async def _send(self, after: JobState, piece: list[NewStep], ending: JobOutcome | None) -> bool:
         """Returns whether the task continues."""
         ticket = self.ticket
-        ending = ending or JobOutcome(Next.GO_ON, Memo(attempt=ticket.attempt))
+        ending = ending or JobOutcome(Next.GO_ON, JobState(attempt=ticket.attempt))
         body = RunReport(
             self.gateway.namespace,
             ticket.run,
@@ -163,7 +165,7 @@ class Writer:
             ending.output,
             amount=ending.amount,
             steps=(*piece, *ending.steps),
-            memo=Memo._make(after[:_OF_TASK] + ending.memo[_OF_TASK:]).encode(),
+            memo=JobState._make(after[:_OF_TASK] + ending.memo[_OF_TASK:]).encode(),
             posts=ending.posts,
         )
         reported = await self.gateway.write(body, slot_of_id(ticket.run))

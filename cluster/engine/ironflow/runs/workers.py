@@ -14,7 +14,7 @@ from cluster.engine.ironflow.calls import (
     not_found,
 )
 from cluster.engine.ironflow.runs import presence, reports
-from cluster.engine.ironflow.runs.feeds import Feed
+from cluster.engine.ironflow.runs.feeds import WorkerTaskFeed
 from cluster.engine.ironflow.runs.job_tokens import Job, job_named, stale, ticket_of
 from cluster.engine.ironflow.values import field, load_object, number_in
 from flo._validation.checks import within
@@ -38,17 +38,17 @@ class _Feeds:
     """The feeds of the workers that have called this engine last."""
 
     def __init__(self, site: ApiContext) -> None:
-        self.by_worker = OrderedDict[tuple[bytes, bytes], Feed]()
+        self.by_worker = OrderedDict[tuple[bytes, bytes], WorkerTaskFeed]()
 
 
 def _worker(call: Call) -> bytes:
     return name_of("the worker's id", call.path["worker"])
 
 
-def _feed(call: Call, *, is_new: bool = False) -> Feed:
+def _feed(call: Call, *, is_new: bool = False) -> WorkerTaskFeed:
     feeds, key = call.site.part(_Feeds).by_worker, (call.gateway.namespace, _worker(call))
     if is_new or key not in feeds:
-        feeds[key] = Feed(call.site, call.gateway, key[1])
+        feeds[key] = WorkerTaskFeed(call.site, call.gateway, key[1])
     feeds.move_to_end(key)
     if len(feeds) > _FEEDS_MAX:
         feeds.popitem(last=False)
@@ -107,7 +107,7 @@ async def poll(call: Call) -> Reply:
     return Reply({"jobs": jobs} if dialect.takes_job_lists else jobs[0], headers=held)
 
 
-async def _acknowledged(feed: Feed, jobs: list[Message]) -> list[Message]:
+async def _acknowledged(feed: WorkerTaskFeed, jobs: list[Message]) -> list[Message]:
     """For a worker that acknowledges none: the take's lease would end before its next heartbeat."""
     by_name = {name: each for each in jobs if (name := job_named(each["job_id"]))}
     try:

@@ -4,7 +4,7 @@ import asyncio
 
 from cluster.engine.ironflow.calls import ApiError, Message
 from cluster.engine.ironflow.runs import reports, steps
-from cluster.engine.ironflow.runs.feeds import Feed
+from cluster.engine.ironflow.runs.feeds import WorkerTaskFeed
 from cluster.engine.ironflow.runs.job_tokens import Job, JobToken
 from cluster.engine.ironflow.runs.outcomes import JobOutcome, ending_of, failure
 from cluster.engine.ironflow.streaming import conversions as forms
@@ -25,7 +25,7 @@ class LeasedJob:
     """A job is `is_whole` if the stream has had all its messages. Of another one some may have been
     lost with an earlier stream, and the SDKs send none twice."""
 
-    def __init__(self, gateway: Gateway, feed: Feed, job: Job, *, is_whole: bool) -> None:
+    def __init__(self, gateway: Gateway, feed: WorkerTaskFeed, job: Job, *, is_whole: bool) -> None:
         self.job = job
         # A worker that streams no steps has only a job's last message to lose.
         self.is_whole = is_whole or not feed.dialect.streams_steps

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid
 from cluster.engine.ironflow.runs.definitions import TAKE_LEASE_MS
-from cluster.engine.ironflow.runs.feeds import Feed
+from cluster.engine.ironflow.runs.feeds import WorkerTaskFeed
 from cluster.engine.ironflow.runs.job_tokens import Job, JobToken, job_named, ticket_of
 from cluster.engine.ironflow.streaming.job import LeasedJob
 from flo.exceptions import FloError
@@ -34,7 +34,7 @@ class JobLeases:
     """`cancel` tells the worker to drop a job, and why. Call `tick` every `TICK_S`."""
 
     def __init__(
-        self, call: Call, feed: Feed, count: int, cancel: Callable[[str, str], None]
+        self, call: Call, feed: WorkerTaskFeed, count: int, cancel: Callable[[str, str], None]
     ) -> None:
         self._call = call
         self._feed = feed

@@ -8,7 +8,7 @@ from typing import Any
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid
 from cluster.engine.ironflow.runs import presence
-from cluster.engine.ironflow.runs.feeds import Feed
+from cluster.engine.ironflow.runs.feeds import WorkerTaskFeed
 from cluster.engine.ironflow.runs.job_tokens import job_named, ticket_of
 from cluster.engine.ironflow.streaming import conversions as forms
 from cluster.engine.ironflow.streaming import leases as slots
@@ -43,7 +43,7 @@ class Session:
                 "this worker has no functions, and createStreamingWorker of @ironflow/node runs no"
                 " projections: use createWorker"
             )
-        self._feed = Feed(call.site, call.gateway, worker)
+        self._feed = WorkerTaskFeed(call.site, call.gateway, worker)
         self._slots = slots.JobLeases(call, self._feed, self._who.max_concurrency, self._cancel)
         self._outbox = asyncio.Queue[Message | asyncio.Task[None]]()
         """A task in it has ended, and the stream ends with it."""

@@ -29,12 +29,12 @@ _CONSTANT_BYTES: Final = {0: 0, 1: 1, 3: 8}
 def adapt(bytecode: bytes) -> bytes:
     """Turns tail calls into ordinary calls. The libraries are written in Lua, so
     `return redis.call(...)` would drop the frame whose line an error names."""
-    walk = _Walk(bytecode)
+    walk = _BytecodeWalker(bytecode)
     walk.function()
     return bytes(walk.code)
 
 
-class _Walk:
+class _BytecodeWalker:
     def __init__(self, bytecode: bytes) -> None:
         self.code = bytearray(bytecode)
         self._at = _HEADER_BYTES
