@@ -53,27 +53,24 @@ class Backlog(ABC):
 
     async def fill(self, is_full: Callable[[], Awaitable[bool]]) -> None:
         """Adds items until they are refused while `is_full`."""
+        is_done = False
 
         async def produce(producer: FloClient) -> None:
             refusals = 0
             while refusals < _REFUSALS:
                 refusals = 0 if await self._add_next(producer) else refusals + 1
 
-        async def fills() -> bool:
-            """On a slow machine producers also stop at timeouts, so it goes on while they add."""
-            while True:
-                before = len(self.accepted)
-                if await produce_all():
-                    return True
-                if len(self.accepted) == before:
-                    return False
+        async def grows_or_is_full() -> bool:
+            nonlocal is_done
+            before = len(self.accepted)
+            with suppress(*EXPECTED):  # Connecting has the short timeout too.
+                async with self._reach.client(_ADD_MS) as producer:
+                    await asyncio.gather(*[produce(producer) for _ in range(_PRODUCERS)])
+            is_done = bool(self._refused) and await is_full()
+            return is_done or len(self.accepted) > before
 
-        async def produce_all() -> bool:
-            async with self._reach.client(_ADD_MS) as producer:
-                await asyncio.gather(*[produce(producer) for _ in range(_PRODUCERS)])
-            return bool(self._refused) and await is_full()
-
-        await eventually("the disks are at their reserve", fills)
+        while not is_done:
+            await eventually("the backlog grows, or fills the disks", grows_or_is_full)
 
     async def empty(self, partitions: int) -> None:
         """Afterwards, every partition must accept writes."""
