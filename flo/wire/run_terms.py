@@ -94,7 +94,7 @@ class StepKind(IntEnum):
     POST = 6
     """Marks posts as made, so that a replay leaves them out."""
     EVENT = 7
-    """An event with the step's name ends it. While it is open, its output is a `EventWait`."""
+    """An event with the step's name ends it. While it is open, its output is an `EventWait`."""
 
 
 class StepStatus(IntEnum):

@@ -1,4 +1,4 @@
-"""Lets the callers of Ironflow's API in by a `AccessGate`: the node's own, or the copy in the
+"""Lets the callers of Ironflow's API in by an `AccessGate`: the node's own, or the copy in the
 engine's process."""
 
 from collections.abc import Callable, Sequence

@@ -105,7 +105,7 @@ class KeyCopy:
         asyncio.get_running_loop().call_soon(self._outbox.put, {"confirmed": gate.table.version})
 
     async def order(self, who: CallerIdentity, order: KeyRequest) -> Outcome:
-        """It is a `Acknowledger`."""
+        """It is a `KeyHandler`."""
         number = next(self._numbers)
         self._orders[number] = asyncio.get_running_loop().create_future()
         self._outbox.put({"order": (number, who, order)})

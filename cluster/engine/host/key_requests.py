@@ -68,7 +68,7 @@ def denial_of(refusal: Refusal) -> Denial:
 def run_order(
     router: "RequestRunner", who: CallerIdentity, order: KeyRequest
 ) -> "asyncio.Future[Outcome]":
-    """With its router, it is a `Acknowledger`. The order continues if the future is cancelled."""
+    """With its router, it is a `KeyHandler`. The order continues if the future is cancelled."""
     outcome: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
     gate, body = router.admission.gate, _request_of(order)
     origin = Origin(who.host, is_local=who.is_local, is_encrypted=who.is_encrypted)
