@@ -21,6 +21,8 @@ from cluster.primitives.redis.running import homes
 from flo.wire.messages.redis import DATABASES
 
 _SAMPLE_S = 0.02
+_LIST_S = 0.5
+"""An engine may start late, or again."""
 _BYSTANDER_PAUSE_S = 0.02
 _AFTERWARDS_S = 1.0
 """Followers apply and store after the last reply."""
@@ -75,14 +77,20 @@ def _call(cluster: LocalCluster, load: Load, number: int) -> str:
 def _watch(cluster: LocalCluster, cap_mib: int, done: Event) -> float:
     """The highest anonymous memory of a node with its engine. It kills a node above the cap."""
     peak = 0.0
-    families = {each: _family(each.pid) for each in cluster.processes.values()}
+    families, listed_at = _families(cluster), time.monotonic()
     while not done.wait(_SAMPLE_S):
-        for process, pids in families.items():
+        if time.monotonic() > listed_at + _LIST_S:
+            families, listed_at = _families(cluster), time.monotonic()
+        for node, pids in families.items():
             mib = sum(resident_of(pid).anonymous for pid in pids)
             peak = max(peak, mib)
             if mib > cap_mib:
-                process.kill()
+                cluster.processes[node].kill()
     return peak
+
+
+def _families(cluster: LocalCluster) -> dict[int, list[int]]:
+    return {node: _family(each.pid) for node, each in cluster.processes.items()}
 
 
 def _family(pid: int) -> list[int]:

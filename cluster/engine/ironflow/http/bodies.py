@@ -77,7 +77,7 @@ class Body:
         plain = self._inflate(data, encoding)
         if len(plain) > SMALL_BYTES:
             self.hold(len(plain), "the body")
-            more = _VALUE_BYTES * sum(map(plain.count, _DELIMITERS))
+            more = _VALUE_BYTES * (len(plain) - len(plain.translate(None, _DELIMITERS)))
             if self._size + more > self._budget.body_bytes_max:
                 raise too_large(
                     "the body has too many values for the node's memory (memory_bytes_max): send"
