@@ -21,7 +21,7 @@ ITEM_BYTES = 48_000
 _PRODUCERS = 4
 _REFUSALS = 2
 """In a row, after which a producer looks whether the cluster is full."""
-_ADD_MS = 1000
+_ADD_MS = 3000
 _BATCH = 16
 _T = TypeVar("_T")
 
