@@ -243,7 +243,7 @@ async def test_the_control_partition_is_named_and_restored(tmp_path, monkeypatch
     ("values", "exit_code", "told"),
     [
         (["1"], 2, "such as 3:1207"),
-        (["1:1"], 2, "from 2 on"),
+        (["1:1"], 2, "an entry index of at least 2"),
         (["-1:5"], 2, "such as 3:1207"),
         (["1:5", "1:6"], 2, "twice"),
         (["2:5"], 1, "have no partition 2"),

@@ -93,7 +93,7 @@ def test_a_silent_system_drops_out_unless_it_is_ours():
     schedule = Schedule(0.5, 0.5, 0, 2, count=1)
     outcome = Machine().run(schedule, flo=10, etcd=0, nats=10)
     assert {name: len(each) for name, each in outcome.samples.items()} == {"flo": 2, "nats": 2}
-    assert str(outcome.failures["etcd"]) == "etcd has answered nothing for 30 s"
+    assert str(outcome.failures["etcd"]) == "etcd has not responded for 30 s"
     with pytest.raises(SilentError):
         Machine().run(schedule, flo=0, etcd=10)
 

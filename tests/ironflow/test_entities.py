@@ -281,7 +281,7 @@ def test_bad_input_is_named(rpc, http):
         ("ReadStream", {"limit": -1}, "limit of -1"),
         ("ListStreams", {"limit": 10_001}, "limit of 10001"),
         ("GetEntityHistory", {"from_version": -1}, "from_version of -1"),
-        ("CreateSnapshot", {"entity_version": 2}, "is only at 1"),
+        ("CreateSnapshot", {"entity_version": 2}, "is only at version 1"),
         ("CreateSnapshot", {}, "version of 0"),
         ("CreateSnapshot", {"entity_type": "user"}, "has the type 'order'"),
     ):

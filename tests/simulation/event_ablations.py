@@ -137,5 +137,7 @@ EVENT_ABLATIONS = [
     EventAblation(missed_slots_are_dropped, "the last slot has not run", 1, is_long=True),
     EventAblation(cursor_of_a_trigger_is_not_guarded, "a record is in two batches", is_long=True),
     EventAblation(triggers_are_not_guarded, "an event names the wrong functions", 2, is_long=True),
-    EventAblation(elapsed_waits_go_on_listening, "LISTENS and the runs differ", is_long=True),
+    EventAblation(
+        elapsed_waits_go_on_listening, "the LISTENS index does not match the runs", is_long=True
+    ),
 ]

@@ -45,7 +45,10 @@ def test_wait_waits_for_another_version(live_cluster: LocalCluster, live: Live) 
 def test_nothing_in_time_is_a_no(live: Live) -> None:
     live.text("kv", "set", "key", "first")
     late = live.error("kv", "get", "key", "--wait", "1")
-    assert (late["code"], late["message"]) == ("NOT_FOUND", "no newer version of key came")
+    assert (late["code"], late["message"]) == (
+        "NOT_FOUND",
+        "no newer version of key was written in time",
+    )
     assert live.error("kv", "get", "other", "--block", "1")["message"] == "no such key: other"
 
 

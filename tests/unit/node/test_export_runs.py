@@ -223,7 +223,7 @@ async def test_what_exists_stays_and_times_go_on(runs, other):
         ({"run": "7"}, "'run' must be the id of a run"),
         ({"state": "delayed"}, "needs 'until_ms'"),
         ({"state": "failed"}, "'ended_ms'"),
-        ({"steps": [{"kind": "call", "status": "open"}]}, "needs 'child'"),
+        ({"steps": [{"kind": "call", "status": "open"}]}, "needs the field 'child'"),
         ({"steps": [{"kind": "sleep", "status": "open"}] * 1001}, "1001 of them open"),
         ({"steps": [{"kind": "nap"}]}, r"steps\[0\]: 'kind' must be one of"),
         ({"notes": {}}, "a list of objects"),

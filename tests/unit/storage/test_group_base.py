@@ -69,7 +69,7 @@ def test_a_compaction_of_everything_leaves_the_base() -> None:
     assert (group.last_index, group.last_term, group.durable_index) == (10, 3, 10)
     assert (group.term_at(10), group.term_at(9), group.term_at(11)) == (3, None, None)
     assert group.entries(11, 11) == []
-    with pytest.raises(AssertionError, match="term 2 after one of 3"):
+    with pytest.raises(AssertionError, match="term 2 after one of term 3"):
         group.append(11, 2, b"")
     append(group, 1, term=3)
     assert group.first_index_of_term_run(11) == 11
