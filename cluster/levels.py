@@ -117,7 +117,8 @@ LEVELS: tuple[Level, ...] = (
         20,
         "0.18.0",
         "Large Redis strings are stored in chunks; queues count their bytes; queues and namespaces"
-        " can have limits; nodes exchange log marks.",
+        " can have limits; nodes exchange log marks; entries can defer timers and cleanup; stored"
+        " messages are reworded.",
     ),
 )
 """All levels that this program knows, in order."""
